@@ -15,7 +15,8 @@ from tests.tools.load_under_faults.rows import ROWS, WORKERS, Row
 
 def main() -> int:
     arguments = _arguments()
-    print(f"{arguments.seconds:g} s a row on {WORKERS} workers, seed {arguments.seed}\n{HEADING}")
+    workers = f"{WORKERS} workers unless --help says otherwise"
+    print(f"{arguments.seconds:g} s a row on {workers}, seed {arguments.seed}\n{HEADING}")
     measured: dict[str, Figures] = {}
     has_problem = False
     for row in _with_baselines(arguments.rows):

@@ -49,7 +49,11 @@ class Injector:
         while self._frozen_workers:
             _send(self._frozen_workers.pop(), signal.SIGCONT)
 
+    def send_segfaulting_request(self) -> None:
+        self._send_bad_request(segfaults=True, sleep_s=CRASH_AFTER_S)
+
     def send_crashing_request(self) -> None:
+        """Its workers end by SIGKILL, which the balancer cannot tell from a kill from outside."""
         self._send_bad_request(do="crash", sleep_s=CRASH_AFTER_S)
 
     def send_hanging_request(self) -> None:

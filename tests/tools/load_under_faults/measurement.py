@@ -16,7 +16,7 @@ from tests.support.load import Load
 from tests.support.measured_processes import cpu_s
 from tests.support.web.gateway import gateway, pid_of
 from tests.tools.load_under_faults.faults import Injector
-from tests.tools.load_under_faults.rows import WORKERS, Row
+from tests.tools.load_under_faults.rows import Row
 from tests.tools.load_under_faults.traffic import Send, http
 
 PERCENTILES = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99.9": 0.999, "max": 1.0}
@@ -58,7 +58,7 @@ def measure(row: Row, seconds: float, seed: int, *, has_preload: bool = False) -
     options = (*row.options, "--preload") if has_preload else row.options
     with (
         TemporaryDirectory() as directory,
-        _cluster(options, has_http=row.traffic.client is http) as (cluster, http_port),
+        _cluster(row, options) as (cluster, http_port),
         row.traffic.client(cluster.address, http_port) as send,
         asker(cluster.address) as bad_asker,
     ):
@@ -82,20 +82,21 @@ def measure(row: Row, seconds: float, seed: int, *, has_preload: bool = False) -
             processes=len({run["pid"] for run in runs}),
             gateway_cpu_s=cpu_s(gateway_pid) - cpu_before_s if gateway_pid else None,
             bad_requests=list(_wait_for_bad_requests(injector, bad_asker, record)),
-            not_recovered=_wait_for_recovery(cluster, preload_check),
+            not_recovered=_wait_for_recovery(row, cluster, preload_check),
         )
 
 
 @contextmanager
-def _cluster(options: tuple[str, ...], *, has_http: bool) -> Iterator[tuple[LaunchedCluster, int]]:
+def _cluster(row: Row, options: tuple[str, ...]) -> Iterator[tuple[LaunchedCluster, int]]:
     """Yield a cluster whose workers are ready, and its HTTP port or 0."""
-    arguments = ("tests.tools.load_under_faults.jobs:work", "-w", str(WORKERS), *options)
-    if has_http:
-        with gateway(*arguments, workers=WORKERS) as running:
+    arguments = ("tests.tools.load_under_faults.jobs:work", "-w", str(row.workers), *options)
+    env = {"LOAD_S": str(row.load_s)}
+    if row.traffic.client is http:
+        with gateway(*arguments, workers=row.workers, env=env) as running:
             yield running.cluster, running.port
     else:
-        with LaunchedCluster(*arguments) as cluster:
-            cluster.wait_for_workers(WORKERS)
+        with LaunchedCluster(*arguments, env=env) as cluster:
+            cluster.wait_for_workers(row.workers)
             yield cluster, 0
 
 
@@ -139,14 +140,16 @@ def _wait_for_bad_requests(
         yield BadRequest(ending, len(record.runs(name)), reply.at - began_at)
 
 
-def _wait_for_recovery(cluster: LaunchedCluster, preload_check: PreloadCheck | None) -> list[str]:
+def _wait_for_recovery(
+    row: Row, cluster: LaunchedCluster, preload_check: PreloadCheck | None
+) -> list[str]:
     """Return what is still missing or left over after ``RECOVERY_MAX_S``."""
     deadline = time.monotonic() + RECOVERY_MAX_S
     while True:
         found = preload_check.problems(cluster.launcher.pid) if preload_check else []
         ready = sum(worker["state"] in ("idle", "busy") for worker in cluster.look()["workers"])
-        if ready < WORKERS:
-            found.append(f"{ready} of {WORKERS} workers in rotation")
+        if ready < row.workers:
+            found.append(f"{ready} of {row.workers} workers in rotation")
         if not found or time.monotonic() > deadline:
             return found
         time.sleep(0.05)

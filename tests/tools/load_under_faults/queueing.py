@@ -4,8 +4,8 @@ The load of these rows is 100 requests a second of 20 ms, which is exactly the w
 four workers. Their bad requests take the other two:
 
 - In the row "poison", a request crashes two workers in quick succession. The balancer cannot
-  prevent that, because the first death may have had another cause. Both workers are away until
-  their replacements are ready.
+  prevent that, because they end by SIGKILL, so the first death may have had another cause. Both
+  workers are away until their replacements are ready.
 - In the row "hang", each of the two requests holds a worker until that worker is killed and
   replaced. When the first request is retried, it takes an idle worker beside that of the second.
 
@@ -21,7 +21,7 @@ The limit is the latency of the last request that arrives during the outage. The
 row are only 12 requests, which can all arrive at the end of one outage. So the p99 is close to that
 latency. The formula counts one outage, which is as long as one bad attempt and one restart. It
 assumes that the queue is empty before the next outage. That normally holds, because a retry of a
-request that has harmed workers waits for an idle worker (``core/scheduling/suspects.py``).
+request that has harmed workers waits behind the others (``core/requests/containment.py``).
 
 The overhead and the restart time are fixed allowances. If they were measured in the run, a slower
 product would raise its own limit. Run these rows on an idle machine: each further millisecond of

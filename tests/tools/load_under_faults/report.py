@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from tests.tools.load_under_faults.measurement import PERCENTILES, RECOVERY_MAX_S, Figures
-from tests.tools.load_under_faults.rows import WORKERS, Row
+from tests.tools.load_under_faults.rows import Row
 
 P99_FACTOR_MAX = 3.0
 STRIKES = 3
@@ -27,7 +27,7 @@ def _problems_of_answers(row: Row, figures: Figures) -> Iterator[str]:
         yield f"{figures.wrong_answers} wrong answers"
     if not row.allows_failover and (figures.failovers or figures.reruns):
         yield "requests failed over or ran twice"
-    if row.replaces_workers and figures.processes <= WORKERS:
+    if row.replaces_workers and figures.processes <= row.workers:
         yield "no worker was replaced"
 
 

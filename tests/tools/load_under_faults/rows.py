@@ -10,6 +10,7 @@ from tests.tools.load_under_faults.traffic import Traffic, http, own_client
 
 WORKERS = 4
 TRY_TIMEOUT_S = 1.0
+SLOW_LOAD_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +28,10 @@ class Row:
     allows_failover: bool = True
     """If False, no request may fail over or run twice."""
     replaces_workers: bool = False
-    """If True, more processes than ``WORKERS`` must have served."""
+    """If True, more processes than ``workers`` must have served."""
+    workers: int = WORKERS
+    load_s: float = 0.0
+    """How long the import of the handler takes."""
 
 
 # The faults of these rows must be hard to notice for a client.
@@ -55,6 +59,18 @@ _ONE_KIND_OF_FAULT = [
         [Fault(Injector.send_crashing_request, 0.5 + number) for number in range(11)],
         p99_max_s=_limit_without_two_workers_s(held_s=CRASH_AFTER_S),
         latency_max_s=0.15,
+    ),
+    Row(
+        "poison-slow-load",
+        f"two workers that load for {SLOW_LOAD_S:g} s, and one request that crashes them",
+        [Fault(Injector.send_segfaulting_request, 1)],
+        Traffic(rate_per_s=20),  # one worker keeps up with that
+        # Without a worker, the next request would wait for nearly a whole load.
+        latency_max_s=SLOW_LOAD_S / 8,
+        allows_failover=False,
+        replaces_workers=True,
+        workers=2,
+        load_s=SLOW_LOAD_S,
     ),
     Row(
         "hang",

@@ -37,6 +37,8 @@ GOOD = Figures(
         ("reload", {"failovers": 1}, "failed over or ran twice"),
         ("reload", {"reruns": 1}, "failed over or ran twice"),
         ("reload", {"latencies_s": {"p99": 0.091, "max": 0.1}}, "p99 is above"),
+        ("poison-slow-load", {"latencies_s": {"p99": 0.03, "max": 1.9}}, "max is above"),
+        ("poison-slow-load", {"processes": 2}, "no worker was replaced"),
         ("poison", {"bad_requests": [BadRequest("504 deadline", 3, 0.0)]}, "ended in 504"),
         ("poison", {"bad_requests": [BadRequest("500 poisoned", 4, 0.0)]}, "took 4 workers"),
         ("poison", {"bad_requests": [BadRequest("500 poisoned", 3, 16.0)]}, "ended late"),
