@@ -93,7 +93,7 @@ def test_a_lane_that_nobody_can_end_does_not_hold_suspects_back_for_ever():
 def test_the_next_process_of_the_slot_is_not_at_risk(lanes, events):
     story = with_suspect(lanes)
     story.at(START, leaves(), *events, ready("a#3", lanes=lanes))
-    assert not losses_of(story).at_risk and not losses_of(story).absent
+    assert losses_of(story).at_risk == losses_of(story).absent == set()
 
 
 def test_the_reply_of_a_retired_process_does_not_clear_its_successor():

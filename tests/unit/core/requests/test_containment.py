@@ -214,3 +214,11 @@ def test_the_504_of_a_held_suspect_says_what_it_waited_for():
     story.at(START + 30)
     assert "until the pool could spare a worker for it" in story.refusal().detail
     assert "a died while it had the request (killed by SIGSEGV)" in story.refusal().detail
+
+
+def test_it_says_so_also_if_the_pool_could_still_spare_a_worker_when_the_wait_began():
+    story = Story(*"abcd")
+    story.at(START, request(1), request(2, once=True), request(3), request(4))
+    story.at(START, crashes("a"), dies("b"), answer("c"), answer("d"))
+    story.at(START + 30)
+    assert "it waited 30.0 s until the pool could spare a worker" in story.refusal().detail

@@ -58,9 +58,10 @@ def test_a_reply_between_two_crashes_keeps_the_slot_sound():
     assert story.at(START, crashes("a#2"), *comes_up("a#3")) == ["2 -> a#3 (attempt 2)"]
 
 
-def test_the_crashes_of_a_suspect_do_not_break_a_slot():
+@pytest.mark.parametrize("loss", [crashes, dies])
+def test_one_request_does_not_break_a_slot(loss):
     story = with_busy_b()
-    story.at(START, request(2), crashes("a"), *comes_up("a#2"), crashes("a#2"))
+    story.at(START, request(2), loss("a"), *comes_up("a#2"), loss("a#2"))
     assert story.at(START, answer("b")) == ["1 <- 200 from b"]
 
 
@@ -82,6 +83,13 @@ def test_a_broken_slot_that_is_being_replaced_holds_no_suspect_back():
     story.at(START, request(1), request(2))
     break_a(story).at(START, dies("a#3"), answer("c"), crashes("b"))
     assert story.at(START, *comes_up("b#2")) == ["1 -> c (attempt 2)"]
+
+
+def test_it_does_hold_a_suspect_back_if_all_slots_have_crashed():
+    story = break_a(with_busy_b())
+    story.at(START, dies("a#3"), crashes("b"))
+    assert story.at(START, *comes_up("b#2")) == []
+    assert story.at(START, *comes_up("a#4")) == ["1 -> b#2 (attempt 2)"]
 
 
 def test_a_broken_slot_does_not_make_the_pool_larger():

@@ -62,4 +62,5 @@ def test_the_place_is_taken_only_from_an_answer_about_this_death():
     exits.add_place("other", Answer(last_death=f"{NAME.hex()} in other (b.py:2)"))
     assert exit.where == ""
     exits.add_place(WORKER.slot, Answer(last_death=f"{NAME.hex()} in parse (\x1bjobs.py:4)"))
-    assert exit.where.startswith("in parse (") and exit.where.isprintable()
+    assert exit.where.startswith("in parse (")
+    assert exit.where.isprintable()

@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.core.actions import AttemptFailed
-from balancer.core.vocabulary import AttemptFailure
+from balancer.core.vocabulary import AttemptFailure, Exit
 from balancer.server.reports.open_attempts import OpenAttempts, count_neighbours
 from tests.unit.server.reports.monitored_core import A, B
 
@@ -11,10 +11,13 @@ DIED, EMPTY = AttemptFailure.DIED, AttemptFailure.EMPTY
 
 
 def test_failed_attempts_are_kept_in_order_until_their_request_ends():
-    attempts = OpenAttempts()
-    attempts.add_failure(10.0, AttemptFailed(A, 7, 1, DIED, 2.0))
+    attempts, exit = OpenAttempts(), Exit("killed by SIGSEGV")
+    attempts.add_failure(10.0, AttemptFailed(A, 7, 1, DIED, 2.0, exit=exit))
     attempts.add_failure(11.0, AttemptFailed(B, 7, 2, EMPTY, 1.0))
-    assert attempts.failed(7) == (("a-1", 1, 8.0, 10.0, "died"), ("b-1", 2, 10.0, 11.0, "empty"))
+    assert attempts.failed(7) == (
+        ("a-1", 1, 8.0, 10.0, "died", exit),
+        ("b-1", 2, 10.0, 11.0, "empty", None),
+    )
     attempts.forget(7)
     assert attempts.failed(7) == ()
 
