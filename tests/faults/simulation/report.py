@@ -92,6 +92,7 @@ def _say_event(event: Event | None) -> str:
             knows = "" if batching is Batching.NONE else f" ({batching} of a batch)"
             return f"WorkerReady {_name(worker)}{knows}"
         case ev.WorkerLost(worker, cause, undelivered):
+            cause += ", crashed" * event.is_crash + ", over memory" * event.is_over_memory
             return f"WorkerLost {_name(worker)} ({cause}{', undelivered' * undelivered})"
         case _:
             return str(event)

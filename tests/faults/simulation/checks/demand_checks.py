@@ -22,7 +22,8 @@ def check_start(model: CoreModel, now: float, action: StartWorker) -> None:
     requests = (*model.queued.values(), *model.unplaced.values())
     waiting = [request for request in requests if _may_need_start(model, now, request, pool)]
     count = len(waiting) if model.event is None else _count_waiters(waiting)
-    if count <= model.worker_table.count_coming(pool):
+    shunned = {slot for request in waiting for slot in request.excluded_slots}
+    if count <= model.worker_table.count_coming(pool, shunned):
         raise Violation("no stampede", f"{action}, and only {waiting} wait for {pool}")
 
 
@@ -65,10 +66,11 @@ def _certainly_waiting(model: CoreModel, pool: str, free: list[str]) -> Iterator
     full = [one for one in _overflowing_into(model, pool) if not _has_spare(model, one)]
     for request in model.waiting[Availability.BUSY]:
         is_open = pool not in request.excluded_pools and request.excluded_slots.isdisjoint(free)
-        if is_open and not request.is_suspect:
+        if is_open:
             waits_in, workers = up_for(model, request)
             is_alone = waits_in == pool and not workers
-            if is_alone or (_is_plain(request) and waits_in in (pool, *full)):
+            pools = (pool,) if request.is_suspect else (pool, *full)
+            if is_alone or (not request.is_sticky and waits_in in pools):
                 yield request
 
 

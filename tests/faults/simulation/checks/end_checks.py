@@ -139,8 +139,6 @@ def _is_honest(model: CoreModel, now: float, request: OpenRequest, reason: Reaso
 
 
 def _is_queue_full(model: CoreModel, request: OpenRequest) -> bool:
-    if request.is_suspect and request.arrived.request not in model.queued:
-        return has_no_room(model, request)
     if model.availability(request) in AT_ONCE or request.arrived.request in model.queued:
         return False
     if could_move(model, request) or could_overflow(model, request):

@@ -33,11 +33,7 @@ def check_hedge(model: CoreModel, now: float, action: Hedge) -> None:
         raise Violation("hedge", f"{action} after {now - attempt.started_at} s")
     if not model.hedges.allows_one(attempt.pool):
         raise Violation("hedge budget", f"{action}: too many")
-    waiting = [
-        id
-        for id in _waiting_for(model, now, attempt.pool)
-        if not model.open_requests[id].is_suspect
-    ]
+    waiting = [*_waiting_for(model, now, attempt.pool)]
     if waiting and not _has_timeout_now(model, now):
         raise Violation("hedge", f"{action}, and {waiting} wait")
     worker = model.worker_table.workers.get(forward.worker.slot)
@@ -59,7 +55,7 @@ def _may_have_another(request: OpenRequest) -> bool:
     """Whether the request may be hedged. It may not if it was hedged before, has harmed a worker,
     has a key, or must not run twice."""
     is_alone = AttemptFailure.HEDGED not in {one.why for one in request.failed}
-    harmless = not (request.strikes or request.has_hung or request.arrived.exclusive)
+    harmless = not (request.strikes or request.is_suspect or request.arrived.exclusive)
     return is_alone and harmless and not request.arrived.once and request.arrived.key is None
 
 

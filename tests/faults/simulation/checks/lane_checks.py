@@ -50,13 +50,11 @@ class LaneCheckers(StreamChecks):
         model = self.lane_model
         model.note_event(now, event)
         model.note_needs(now)
-        model.review_crashed_slots()
         for action in actions:
             if (check := _CHECKS.get(type(action))) is not None:
                 check(model, now, action)
             model.note_action(now, action)
             model.note_needs(now)
-            model.review_crashed_slots()
             self._count(now, action)
         if event is None:
             model.note_time(now)
@@ -91,8 +89,10 @@ def _check_forward(model: LaneModel, now: float, action: Forward | Hedge) -> Non
         raise Violation(ONE_RUN, f"{action} before the end of {request.awaits_end_of}")
     if worker.id in map(process_of, request.current):
         raise Violation("P4 untried", f"{action}, and this process still runs it")
-    if worker.id.slot in request.crashed_slots:
-        raise Violation("P4 untried", f"{action}, and another worker has not crashed")
+    if model.containment.avoids(request, worker.id.slot):
+        raise Violation("broken slot", f"{action}, and another slot is better")
+    if model.containment.holds(request, worker, now):
+        raise Violation("suspects", f"{action}, and the pool cannot spare that worker")
     if (
         request.strikes_min >= model.limits.strikes
         and model.has_first_limits
@@ -213,7 +213,7 @@ def _check_refuse(model: LaneModel, now: float, action: Refuse) -> None:
     if action.reason is Reason.RETRY_BUDGET and request.was_shared:
         raise Violation("retry budget", f"{action} for what others may have done: {request}")
     is_given_up = action.reason in (Reason.EXHAUSTED, Reason.NO_WORKERS)
-    if is_given_up and request.is_usual and not request.is_next_chunk:
+    if is_given_up and request.is_usual and not (request.is_next_chunk or request.may_be_exhausted):
         for pool in model.pools_for(request):
             if any(one.has_room(now) for one in _untried(model, request, pool)):
                 raise Violation("P5 503 last", f"{action}, and {pool} could take {request}")
@@ -344,12 +344,20 @@ def _check_waiting(model: LaneModel, now: float) -> None:
         is_needed = request.is_suspect and any(
             model.may_be_needed(pool, now) for pool in model.pools_for(request)
         )
-        if request.is_suspect and not is_needed and _has_empty_process(model, request):
+        if request.is_suspect and not is_needed and _has_empty_process(model, now, request):
             raise Violation("suspects", f"{request} waits, and a process is empty")
 
 
 def _untried(model: LaneModel, request: OpenRequest, pool: str) -> list[Worker]:
     return [worker for worker in model.in_rotation(pool) if worker.id.slot not in request.avoided]
+
+
+def _open_to(model: LaneModel, now: float, request: OpenRequest, pool: str) -> list[Worker]:
+    """Return the untried processes from which the rules of containment certainly do not keep the
+    request."""
+    rules = model.containment
+    wanted = [one for one in model.in_rotation(pool) if one.id.slot not in rules.may_avoid(request)]
+    return [worker for worker in wanted if not rules.may_hold(request, worker, now)]
 
 
 def _pools_to_wait_for(model: LaneModel, request: OpenRequest) -> list[str]:
@@ -374,14 +382,16 @@ def _has_worker(model: LaneModel, now: float, request: OpenRequest) -> bool:
     """Whether each pool that the request may wait for has room. One process may be reserved for
     suspects, unless it is the pool's last, or the request has waited for long."""
     pools = [] if request.may_be_suspect else _pools_to_wait_for(model, request)
-    counts = [[one.has_room(now) for one in _untried(model, request, p)].count(True) for p in pools]
+    counts = [
+        [one.has_room(now) for one in _open_to(model, now, request, p)].count(True) for p in pools
+    ]
     fewest = min(counts, default=0)
     is_last = all(len(model.in_rotation(p)) == 1 < model.count_own_slots(p) for p in pools)
     is_needed = is_last or now >= request.waits_until + TINY_S
     return fewest > 1 or (fewest == 1 and (is_needed or not _may_be_reserved(model)))
 
 
-def _has_empty_process(model: LaneModel, request: OpenRequest) -> bool:
+def _has_empty_process(model: LaneModel, now: float, request: OpenRequest) -> bool:
     """Whether each pool that the suspect may wait for has an empty process, and no other suspect
     has its turn."""
     others = [
@@ -391,7 +401,7 @@ def _has_empty_process(model: LaneModel, request: OpenRequest) -> bool:
         return False
     pools = _pools_to_wait_for(model, request)
     return bool(pools) and all(
-        _is_one_empty(_untried(model, request, pool), request) for pool in pools
+        _is_one_empty(_open_to(model, now, request, pool), request) for pool in pools
     )
 
 

@@ -104,11 +104,9 @@ def check_turn(
     """Check that no other queued request should have gone to the worker first.
 
     The most urgent priority goes first, but now and then a lower one. Within a priority, retries go
-    first, and then the clients take turns. ``earlier`` are the requests before this one in its
-    batch.
+    first, and then the clients take turns. Suspects count as the lowest priority. ``earlier`` are
+    the requests before this one in its batch.
     """
-    if request.is_suspect:
-        return  # suspects do not wait in the order of the queue
     is_lower, rank = False, rank_of(request)
     # Turns within one rank are not checked for retries. Nor are they with routes, keys or a wait
     # for batches: a client's next request may then be for another pool or worker, or wait for
@@ -126,7 +124,6 @@ def check_turn(
             and worker.id.slot not in other.excluded_slots
             and worker.pool not in other.excluded_pools
             and could_take(model, other, worker)
-            and other.gives_way_until is None
             and model.availability(other) in AT_ONCE
             and not _may_be_overtaken(model, now, other, request, worker, is_alone=not earlier)
         ):
@@ -150,16 +147,18 @@ def _wrong_between(
         return "overtakes" if model.turns.has_had_its_turn(request, other, pool) else ""
     if rank < others:
         return "starves" if _is_starved(model, other, pool) else ""
-    is_lower = others[0] < rank[0] == request.arrived.priority
+    is_lower = others[0] < rank[0]
     return _LOWER if is_lower else "overtakes"
 
 
 def _is_starved(model: CoreModel, request: OpenRequest, pool: str) -> bool:
     """Whether the request's priority was passed over too often. It loses each turn that falls to
     a crashed slot which its first request avoids. In a simulation, that slot may restart so
-    regularly that it gets all those turns."""
+    regularly that it gets all those turns. Suspects lose each turn in which no worker is spare."""
+    if request.is_suspect:
+        return False
     peers = (one for one in model.queued.values() if rank_of(one)[0] == request.arrived.priority)
-    return model.turns.is_starved(request, pool) and not any(one.crashed_slots for one in peers)
+    return model.turns.is_starved(request, pool) and not any(one.avoids_slots for one in peers)
 
 
 def _came_with_it(
@@ -188,30 +187,3 @@ def _may_be_overtaken(
         return True
     goes_alone = is_alone and (request.must_go_alone or worker.batching is not Batching.WHOLE)
     return goes_alone and waits_in(model, now, other) is not None
-
-
-def check_way(model: CoreModel, request: OpenRequest, worker: Worker) -> None:
-    """Check a suspect that is forwarded without having been queued. Suspects may use a quarter of a
-    pool, and may not take its last idle worker while others are busy.
-
-    A suspect that has waited is not checked, because the model cannot tell since when it was
-    queued.
-    """
-    if request.gives_way_until <= model.now:
-        return  # the suspect has no time left to give way
-    slots = model.worker_table.slots[worker.pool]
-    workers = [one for one in map(model.worker_table.workers.get, slots) if one is not None]
-    running = [
-        one
-        for one in model.open_requests.values()
-        if one.is_suspect and one.current_attempt is not None
-    ]
-    if len(model.worker_table.slots) == 1 and len(running) >= share_of_suspects(model, worker.pool):
-        raise Violation("suspects", f"{request} goes while {running} run")
-    states = [one.state for one in workers]
-    if states.count(State.IDLE) == 1 and State.BUSY in states:
-        raise Violation("suspects", f"{request} takes the last idle worker")
-
-
-def share_of_suspects(model: CoreModel, pool: str) -> int:
-    return max(1, len(model.worker_table.slots[pool]) // 4)

@@ -86,7 +86,7 @@ def check_overflow(model: CoreModel, now: float, request: OpenRequest, chosen: W
     for other in model.queued.values():
         if (
             other is request
-            or other.gives_way_until is not None
+            or other.is_suspect
             or chosen.id.slot in other.excluded_slots
             or chosen.pool in other.declined_pools
             or fill_until(model.limits, other) >= now
@@ -137,7 +137,7 @@ def check_overflowing(model: CoreModel, now: float) -> None:
     if not any(one.state is State.IDLE and one.pool in targets for one in model.worker_table.all()):
         return
     for request in waiting:
-        may_wait = request.gives_way_until is not None or request.is_sticky
+        may_wait = request.is_suspect or request.is_sticky
         if may_wait or fill_until(model.limits, request) >= now:
             continue
         worker = next(_idle_elsewhere(model, request), None)

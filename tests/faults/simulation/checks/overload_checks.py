@@ -127,8 +127,7 @@ class OverloadWatch:
             worker.id.slot not in request.excluded_slots
             and worker.pool not in request.excluded_pools
         )
-        is_plain = request.gives_way_until is None and not request.attempts
-        return is_open and is_plain and could_take(self._model, request, worker)
+        return is_open and not request.attempts and could_take(self._model, request, worker)
 
 
 def _is_late(request: OpenRequest, starts_at: float, share: float = 0.5) -> bool:

@@ -7,7 +7,7 @@ The model cannot always tell why a request waits. So a start is allowed if reque
 it, and required if they *certainly* do. ``demand_checks.py`` knows more in worlds without lanes.
 """
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 
 from balancer.core import events as ev
 from balancer.core.actions import Action, AskIdle, Kill, Refuse, StartWorker, StopWorker
@@ -106,11 +106,12 @@ class RangeWatch:
         workers = self._model.in_rotation(pool)
         return [one for one in workers if one.lanes > 1 or not _is_late(one)]
 
-    def _places_to_come(self, pool: str) -> int:
-        """Return how many requests the workers that are down or connecting will take at once."""
+    def _places_to_come(self, pool: str, shunned: Set[str] = frozenset()) -> int:
+        """Return how many requests the workers that are down or connecting will take at once,
+        except in the shunned slots."""
         workers = self._model.workers.values()
         ready = {one.id.slot for one in workers if one.lanes and not one.is_retired}
-        coming = [slot for slot in self._model.slots_of(pool) if slot not in ready]
+        coming = [slot for slot in self._model.slots_of(pool) if slot not in ready | shunned]
         return len(coming) * self._spares.ranges[pool].concurrency
 
     def _waiting(self) -> list[OpenRequest]:
@@ -126,7 +127,8 @@ class RangeWatch:
         model = self._model
         if not self._may_go_to(request, pool):
             return False
-        untried = [one for one in self._serving(pool) if one.id.slot not in request.avoided]
+        shunned = model.containment.may_avoid(request)
+        untried = [one for one in self._serving(pool) if one.id.slot not in shunned]
         may_be_reserved = any(other.may_be_suspect for other in model.open_requests.values())
         if any(not worker.runs for worker in untried) and not may_be_reserved:
             return False
@@ -137,7 +139,12 @@ class RangeWatch:
     def _is_plain(self, request: OpenRequest) -> bool:
         """Whether the request would take any untried worker of its pools."""
         waits_for_key = request.arrived.key is not None and not request.attempts
-        is_special = request.may_be_suspect or request.is_next_chunk or waits_for_key
+        is_special = (
+            request.may_be_suspect
+            or request.may_be_harmful
+            or request.is_next_chunk
+            or waits_for_key
+        )
         return request.is_usual and not is_special
 
     def _certainly_waiting(self, pool: str, slots: Sequence[str]) -> list[OpenRequest]:
@@ -149,7 +156,8 @@ class RangeWatch:
         return [request for request in self._waiting() if self._is_only_for(request, pool, slots)]
 
     def _is_only_for(self, request: OpenRequest, pool: str, slots: Sequence[str]) -> bool:
-        is_open = self._is_plain(request) and request.avoided.isdisjoint(slots)
+        shunned = self._model.containment.may_avoid(request)
+        is_open = self._is_plain(request) and shunned.isdisjoint(slots)
         return is_open and [*self._model.pools_for(request)] == [pool]
 
     def _waiting_for(self, worker: Worker) -> list[OpenRequest]:
@@ -174,7 +182,8 @@ class RangeWatch:
             request for request in self._waiting() if self._may_need_start(request, pool, now)
         ]
         if not self._is_too_small(pool):
-            if len(waiting) <= self._places_to_come(pool):
+            shunned = {slot for one in waiting for slot in self._model.containment.may_avoid(one)}
+            if len(waiting) <= self._places_to_come(pool, shunned):
                 raise Violation("no stampede", f"{action}, and only {waiting} wait for a worker")
             if all(action.slot in request.refused_slots for request in waiting):
                 raise Violation("no stampede", f"{action}, and {waiting} will not go there")

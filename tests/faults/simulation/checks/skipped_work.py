@@ -54,7 +54,8 @@ def _waits_of(dispatcher: Dispatcher) -> list[tuple[object, ...]]:
         return facts
     for id in sorted([*queue.places, *queue._aside]):
         request = core.open_requests[id]
-        place = queue.places.get(id) or suspects._line_of.get(request)
+        lines = (pool for pool, line in suspects._lines.items() if request in line)
+        place = queue.places.get(id) or next(lines, None)
         awaited = request.placement.affinity and request.placement.affinity.awaited_slot
         facts.append((id, place, request.wait_log[-1:], request.deadline, awaited))
     return facts + [(at, timer.event) for at, _, timer in core.timers._heap if timer.event]

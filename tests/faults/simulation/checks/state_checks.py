@@ -6,9 +6,8 @@ from collections import defaultdict
 from balancer.core import events as ev
 from balancer.core.vocabulary import Outcome
 from tests.faults.simulation.checks.kill_checks import next_date
-from tests.faults.simulation.checks.order_checks import share_of_suspects
 from tests.faults.simulation.checks.overflow_checks import check_overflowing
-from tests.faults.simulation.records.batch_rules import fill_until, is_due, up_for, waits_in
+from tests.faults.simulation.records.batch_rules import fill_until, is_due, waits_in
 from tests.faults.simulation.records.core_model import CoreModel, arrivals_of
 from tests.faults.simulation.records.records import (
     AT_ONCE,
@@ -16,7 +15,6 @@ from tests.faults.simulation.records.records import (
     TINY_S,
     Availability,
     OpenRequest,
-    State,
     Violation,
 )
 from tests.faults.simulation.records.sessions import may_keep_waiting
@@ -99,21 +97,17 @@ def _check_done(model: CoreModel, request: OpenRequest) -> None:
 def check_waiting(model: CoreModel, now: float) -> None:
     """Check that each queued request has a reason to wait. Some worker must be left to ask. No
     untried worker may be idle, unless the request waits for a batch to fill or for its key's
-    worker, or gives way as a suspect."""
+    worker, or the rules of ``containment.py`` keep it from that worker."""
     if not model.queued:
         return
     company: defaultdict[str, list[OpenRequest]] = defaultdict(list)
     for availability in AT_ONCE:
         for request in model.waiting[availability]:
-            if request.gives_way_until is None:
-                pool = waits_in(model, now, request)
-                if pool is None and may_keep_waiting(model, request):
-                    continue
-                if pool is None:
-                    raise Violation("P4 failover", f"{request} waits though {availability}")
+            pool = waits_in(model, now, request)
+            if pool is not None:
                 company[pool].append(request)
-            elif _has_its_turn(model, now, request):
-                raise Violation("suspects", f"{request} waits and nothing is wrong")
+            elif not may_keep_waiting(model, request):
+                raise Violation("P4 failover", f"{request} waits though {availability}")
     if model.has_overflow:
         check_overflowing(model, now)
     for request in model.queued.values():
@@ -130,23 +124,6 @@ def check_waiting(model: CoreModel, now: float) -> None:
     for pool, requests in company.items():
         if is_due(model, requests):
             raise Violation("batch", f"{requests} wait for more in {pool}, and somebody is idle")
-
-
-def _has_its_turn(model: CoreModel, now: float, request: OpenRequest) -> bool:
-    """Whether a waiting suspect must be forwarded now. It must if its pool has room for one more
-    suspect and can spare a worker, or if the suspect has given way for long enough."""
-    pool, untried = up_for(model, request)
-    if not any(worker.state is State.IDLE for worker in untried):
-        return False
-    others = [one for one in model.open_requests.values() if one.is_suspect and one is not request]
-    if len(model.worker_table.slots) == 1:  # else a waiting suspect may hold the share, too
-        others = [one for one in others if one.current_attempt is not None]
-    states = [worker.state for worker in model.worker_table.workers.values() if worker.pool == pool]
-    kept = 1 if now < request.leaves_last_idle_until + TINY_S else 0
-    can_spare = states.count(State.IDLE) > kept or State.BUSY not in states
-    has_waited = now >= request.gives_way_until + TINY_S
-    has_share = len(others) < share_of_suspects(model, pool)
-    return has_waited or (has_share and can_spare)
 
 
 def _check_patience(model: CoreModel, now: float, request: OpenRequest) -> None:

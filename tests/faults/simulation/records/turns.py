@@ -8,9 +8,9 @@ from collections import Counter, defaultdict
 from tests.faults.simulation.records.records import OpenRequest, Violation
 
 SHARE = 16
-"""Of so many turns, each of the two lower priorities has one."""
+"""Of so many turns, each of the two lower priorities has one, and so have the suspects."""
 _LAST = 3
-"""The number of priorities."""
+"""The number of priorities, and the rank of the suspects."""
 
 Rank = tuple[int, bool]
 
@@ -22,9 +22,9 @@ class TurnCounts:
         self.attempts = 0
         self._turns: Counter[str] = Counter()
         """The number of turns of each pool so far."""
-        self._lower_at: defaultdict[str, list[int]] = defaultdict(list)
+        self._lower_at: defaultdict[tuple[str, bool], list[int]] = defaultdict(list)
         """For each pool, the numbers of the turns in which a lower priority went before a higher
-        one."""
+        one, and apart from them those in which a suspect went first."""
         self._served_at: defaultdict[tuple[object, ...], int] = defaultdict(int)
         """When each client and each sender was last served from the queue, as a count of all
         attempts."""
@@ -45,7 +45,7 @@ class TurnCounts:
         gets the next request of its pool. Only then do lower priorities count as passed over."""
         self._turns[pool] += is_turn
         for priority in range(_LAST):
-            if request.arrived.priority >= priority:
+            if rank_of(request)[0] >= priority:
                 self._passed[pool, priority] = 0
             elif is_usual and is_turn:
                 self._passed[pool, priority] += 1
@@ -67,10 +67,11 @@ class TurnCounts:
         too often.
 
         A request may take its turn early, if those before it must wait for something else. So the
-        check looks at the last three such turns together.
+        check allows one such turn more than is due.
         """
-        now, before = self._turns[pool], self._lower_at[pool]
-        if len(before) > 2 and now - before[-3] < SHARE:
+        now, before = self._turns[pool], self._lower_at[pool, request.is_suspect]
+        most = 2 if request.is_suspect else 3
+        if len(before) >= most and now - before[-most] < SHARE:
             raise Violation("turn", f"{request.arrived} overtakes the urgent: {before[-3:]}, {now}")
         before.append(now)
 
@@ -94,5 +95,6 @@ def is_of_same(one: OpenRequest, other: OpenRequest) -> bool:
 
 
 def rank_of(request: OpenRequest) -> Rank:
-    """Return the request's sort key in the queue: by priority, then retries before new requests."""
-    return request.arrived.priority, not request.failed
+    """Return the request's sort key in the queue: by priority, then retries before new requests.
+    Suspects come last."""
+    return _LAST if request.is_suspect else request.arrived.priority, not request.failed

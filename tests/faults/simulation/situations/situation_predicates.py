@@ -10,7 +10,14 @@ from balancer.core import events as ev
 from balancer.core.actions import Forward
 from balancer.core.vocabulary import Outcome
 from tests.faults.simulation.records.core_model import CoreModel
-from tests.faults.simulation.records.records import NEVER, Attempt, OpenRequest, State, Worker
+from tests.faults.simulation.records.records import (
+    NEVER,
+    Attempt,
+    Availability,
+    OpenRequest,
+    State,
+    Worker,
+)
 
 Predicate = Callable[[CoreModel, float, Any], bool]
 
@@ -187,13 +194,22 @@ def passes_over_a_pool(model: CoreModel, now: float, action: Forward) -> bool:
     return False
 
 
-def suspect_goes(in_time: bool) -> Predicate:
-    def predicate(model: CoreModel, now: float, action: Forward) -> bool:
-        until = model.open_requests[action.request].gives_way_until
-        is_waiting = action.request in model.queued
-        return is_waiting and until is not None and (now < until) is in_time
+def suspect_was_held(model: CoreModel, now: float, action: Forward) -> bool:
+    request = model.open_requests[action.request]
+    return request.is_suspect and request in model.waiting[Availability.HELD]
 
-    return predicate
+
+def suspect_beside_loss(model: CoreModel, now: float, action: Forward) -> bool:
+    """Whether a suspect gets a worker while another of the pool is being replaced."""
+    table, worker = model.worker_table, worker_of(model, action)
+    if worker is None or not model.open_requests[action.request].is_suspect:
+        return False
+    lost = (table.has_served & table.slots[worker.pool].keys()) - table.workers.keys()
+    return not all(map(table.is_static, lost))
+
+
+def avoids_a_slot(model: CoreModel, now: float, action: Forward) -> bool:
+    return model.open_requests[action.request].avoids_slots
 
 
 def cut_by_deadline(model: CoreModel, now: float, action: Forward) -> bool:

@@ -155,7 +155,7 @@ class ItemCluster:
 
     def _crash(self, worker: WorkerId) -> None:
         if worker in self._processes:
-            self._tell(ev.WorkerLost(worker))
+            self._tell(self._world.with_end(ev.WorkerLost(worker)))
             self._lose_runs(self._processes[worker])
             self._end(worker)
 

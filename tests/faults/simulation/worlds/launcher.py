@@ -212,9 +212,9 @@ class Launcher:
         return True
 
     def report_loss(self, worker: WorkerId, cause: str) -> None:
-        self.tell(
-            WorkerLost(worker, cause, is_silent=self.is_drawn(Fault.LOST_HOST, worker.slot, 0.5))
-        )
+        is_silent = self.is_drawn(Fault.LOST_HOST, worker.slot, 0.5)
+        loss = WorkerLost(worker, cause, is_silent=is_silent)
+        self.tell(self._world.with_end(loss) if cause == "died" and not is_silent else loss)
         self.buried.append(worker)
 
     def begin_crash_loop(self, slot: str, times: int) -> None:

@@ -2,9 +2,10 @@
 
 from collections import Counter, deque
 from collections.abc import Callable
+from dataclasses import replace
 from heapq import heappop, heappush
 
-from balancer.core.events import Event
+from balancer.core.events import Event, WorkerLost
 from balancer.core.vocabulary import RequestId
 from tests.faults.simulation.tape import Tape, Track
 
@@ -29,9 +30,19 @@ class World:
         self._grid_s = grid_s
         self._happenings: list[tuple[float, int, Callable[[], None]]] = []
         self._order = 0
+        self._ends = tape.track("ends", is_apart=True, salt="ends")
+        self._share_of_crashes = self._ends.choice((0.0, 0.5, 0.9))
 
     def track(self, name: str) -> Track:
         return self._tape.track(name, self._grid_s)
+
+    def with_end(self, loss: WorkerLost) -> WorkerLost:
+        """Draw how the process has ended: by a kill, by itself, or at its memory limit."""
+        if not self._ends.chance(self._share_of_crashes):
+            return loss
+        is_over_memory = self._ends.chance(0.2)
+        self.faults["over memory" if is_over_memory else "ended by itself"] += 1
+        return replace(loss, is_crash=not is_over_memory, is_over_memory=is_over_memory)
 
     def later(self, delay_s: float, happening: Callable[[], None]) -> None:
         self.at(self.now + delay_s, happening)
