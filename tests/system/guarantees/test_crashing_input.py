@@ -124,12 +124,18 @@ def site(request, tmp_path_factory):
     with pool(folder, request.param, 1, *options, worker_options=limit) as site:
         site.cluster.wait_for_log(f"on http://{http.host}/")
         site.cluster.wait_for_log(dashboard.host)
-        site.http, site.dashboard = http, dashboard
+        site.http, site.dashboard, site.deaths = http, dashboard, 0
         yield site
 
 
+def trace_of(cluster, request, *options):
+    """Return what ``trace`` prints. It prints nothing if the balancer answers late."""
+    arguments = "trace", request, "--name", cluster.name, *options
+    return wait_until(lambda: command_here(*arguments).stdout, what="a trace")
+
+
 def exits_in_trace(cluster, request):
-    [trace] = json.loads(command_here("trace", request, "--json", "--name", cluster.name).stdout)
+    [trace] = json.loads(trace_of(cluster, request, "--json"))
     return [attempt.get("exit") for attempt in trace["tries"]]
 
 
@@ -137,19 +143,20 @@ def exits_in_trace(cluster, request):
 def test_the_caller_learns_the_cause_and_only_the_trace_has_the_line(site, end):
     in_error, in_trace = ENDS[end]
     cluster = site.cluster
-    deaths = sum(worker["died"] for worker in cluster.look()["workers"]) + 1
+    site.deaths += 1
     answer = site.http.post("/", {"end": end})
     assert answer.status == 500, answer.text
     assert in_error in answer.json["error"]
 
-    assert site.client.ask({}).status == 200  # a remote worker's next process brings the line
+    wait_for_deaths(cluster, site.deaths)
+    cluster.wait_for_workers(1)  # a remote worker's next process brings the line
     request = answer.headers["x-request-id"]
     assert sample_until(lambda: exits_in_trace(cluster, request), [in_trace].__eq__) == [in_trace]
-    assert f" ms: {in_trace}\n" in command_here("trace", request, "--name", cluster.name).stdout
+    assert f" ms: {in_trace}\n" in trace_of(cluster, request)
 
     def shows_death():
         workers = site.dashboard.get("/status.json").json.get("workers", ())
-        return any(worker.get("died") == deaths for worker in workers)
+        return any(worker.get("died") == site.deaths for worker in workers)
 
     wait_until(shows_death, what="the death on the dashboard")
     # Only a worker's own page on the dashboard has its stack.
