@@ -83,16 +83,13 @@ class EndpointLists:
         if self._config.on is not None:
             addresses = (*self.placed.get(pool.name, ()), *[""] * pool.workers)
             names = pool.own_slots
-            return replace(
-                pool, endpoints=addresses[: len(names)], endpoint_names=names, probe=True
-            )
+            return replace(pool, endpoints=addresses[: len(names)], endpoint_names=names)
         if pool.name not in self._changing:
             return pool
         numbers = self._numbers[pool.name]
         ordered = tuple(sorted(numbers, key=numbers.__getitem__))
         names = tuple(pool.endpoint_name(numbers[address]) for address in ordered)
-        probe = pool.probe or pool.handler is not None
-        return replace(pool, endpoints=ordered, endpoint_names=names, probe=probe)
+        return replace(pool, endpoints=ordered, endpoint_names=names)
 
     def _assign_slots(self) -> None:
         """Give each address of a pool a slot number. Leave out the addresses that another pool

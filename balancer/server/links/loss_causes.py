@@ -34,6 +34,10 @@ class LossCause(StrEnum):
 
     # The worker was connected, and is gone.
     CLOSED = "its connection closed"
+    MAY_NEED_HEADER = (
+        "it got only the payload, and has never replied: if it reads a header, set header = true "
+        "in its pool"
+    )
     STOPPED = "it was told to stop"
     ALREADY_DISCONNECTED = "it had already disconnected"
     SILENT = "it answers no heartbeats: it is frozen or cannot be reached"

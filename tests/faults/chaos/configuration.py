@@ -64,7 +64,7 @@ class Configuration:
             f'[[pool]]\nname = "work"\n'
             f'handler = "tests.faults.chaos.jobs:{self._handler}{self.edition}"\n'
             f"workers = {self._workers}\n"
-            f'[[pool]]\nname = "by-hand"\nendpoints = {self._endpoints}\n'
+            f'[[pool]]\nname = "by-hand"\nendpoints = {self._endpoints}\nheader = true\n'
         )
 
 

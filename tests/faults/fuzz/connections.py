@@ -105,7 +105,7 @@ def run(folder, count, seed=0):
     """Print the figures, and return the problems."""
     key, address = write_keys(folder / "key", secret := new_secret()), free_address()
     config, log, is_over = folder / "cluster.toml", folder / "worker.log", threading.Event()
-    config.write_text(f'[[pool]]\nname = "remote"\nprobe = true\nendpoints = ["{address}"]')
+    config.write_text(f'[[pool]]\nname = "remote"\nendpoints = ["{address}"]')
     with (
         remote_worker(address, key, log) as worker,
         LaunchedCluster("--config", str(config), "--key", key, *PATIENT) as cluster,

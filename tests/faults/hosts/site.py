@@ -86,7 +86,7 @@ class Site:
         """Return a cluster that has all these workers in rotation."""
         config = self.folder / f"{host.address}.toml"
         endpoints = json.dumps([worker.endpoint for worker in workers])
-        lines = ["[[pool]]", 'name = "remote"', "probe = true", 'policy = "round_robin"']
+        lines = ["[[pool]]", 'name = "remote"', 'policy = "round_robin"']
         config.write_text("\n".join([*lines, f"endpoints = {endpoints}"]))
         bind = bind or f"tcp://{host.address}:5555"
         arguments = "--config", str(config), *self.key_option, *options

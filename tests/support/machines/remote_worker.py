@@ -71,7 +71,7 @@ def cluster_for(folder, address, *options, secrets=(SECRET,)):
     """Start a cluster without waiting for it. Its client needs no key, because it uses ipc."""
     config, key = folder / "cluster.toml", folder / "cluster.key"
     endpoints = address if isinstance(address, list) else [address]
-    config.write_text(f'[[pool]]\nname = "remote"\nprobe = true\nendpoints = {endpoints}\n')
+    config.write_text(f'[[pool]]\nname = "remote"\nendpoints = {endpoints}\n')
     options += ("--key", write_keys(key, *secrets)) if secrets else ()
     cluster = LaunchedCluster("--config", str(config), *options, bind=f"ipc://{folder}/s")
     cluster.key = key

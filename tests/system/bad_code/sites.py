@@ -108,9 +108,7 @@ class RemoteSite(ClusterSite):
         self._stack.callback(self.owner.terminate)
         wait_until(lambda: len(self._endpoints()) == self._workers, what="the workers' addresses")
         config = self.folder / "cluster.toml"
-        config.write_text(
-            f'[[pool]]\nname = "Jobs"\nprobe = true\nendpoints = {self._endpoints()}\n'
-        )
+        config.write_text(f'[[pool]]\nname = "Jobs"\nendpoints = {self._endpoints()}\n')
         # By default a request waits only a second for a remote worker that has died.
         self._start_cluster("--config", str(config), *key, f"--revive-grace={NEVER_S}s", *flags)
 

@@ -21,7 +21,7 @@ def own_resolver(folder):
     return ["unshare", "--mount", "sh", "-c", mounts + 'exec "$@"', "sh"]
 
 
-EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\nprobe = true\n'
+EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\n'
 
 
 def is_listening(address):

@@ -14,7 +14,7 @@ WORDS = ("hello", "world", "again")
 
 
 def one_frame_pool(name, *addresses):
-    return f'[[pool]]\nname = "{name}"\nendpoints = {[*addresses]}\nheader = false\n'
+    return f'[[pool]]\nname = "{name}"\nendpoints = {[*addresses]}\n'
 
 
 def play_scene(command, folder):

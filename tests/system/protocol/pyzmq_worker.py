@@ -31,6 +31,8 @@ while True:
         socket.send_multipart([msgpack.packb({"batch": count}), *values] if count > 1 else values)
     elif deed == "as told" and msgpack.unpackb(payload) in replies:
         socket.send_multipart(replies[msgpack.unpackb(payload)])
+    elif deed == "length":
+        socket.send(msgpack.packb(len(msgpack.unpackb(payload))))
     elif deed in ("answer", "as told"):
         socket.send(msgpack.packb(["pyzmq", payload and msgpack.unpackb(payload)]))
     else:

@@ -36,7 +36,8 @@ def rep():
 )
 def test_the_log_and_the_503_say_what_was_wrong_with_a_reply(rep, tmp_path, reply_to, cause):
     rep.bind(address := f"ipc://{tmp_path}/w")
-    (config := tmp_path / "c.toml").write_text(f'[[pool]]\nname = "own"\nendpoints = ["{address}"]')
+    config = tmp_path / "c.toml"
+    config.write_text(f'[[pool]]\nname = "own"\nendpoints = ["{address}"]\nheader = true')
     options = "--config", str(config), "--max-body", "1KiB", *LONG_TIMEOUTS
     with LaunchedCluster(*options) as cluster, asker(cluster.address) as client:
         number = client.send(1)
@@ -81,24 +82,18 @@ def test_the_log_says_once_that_clients_have_left_with_waiting_requests(gate):
     assert cluster.log().count("has disconnected, so its waiting requests were dropped") == 1
 
 
-def test_an_unknown_key_of_a_header_is_logged_once_and_only_so_many_are():
+def test_an_unknown_key_of_a_header_gets_a_400_unless_it_is_nil():
     with (
         LaunchedCluster("workers.demo:echo", "-w", "1", *LONG_TIMEOUTS) as cluster,
         asker(cluster.address) as client,
     ):
         documented = "stream next close keep silent delivered cancel withdraw recall goodbye"
         unset = {"hello": False, "own": None, **dict.fromkeys(documented.split(), False)}
-        headers = [unset, {"timeout": 500}, {"timeout": 5}, {"hello": True, "cancle": True}]
-        for header in [*headers, *({f"own{number}": 1} for number in range(40))]:
-            assert client.ask(1, **header).status == 200
-        cluster.launcher.terminate()
-        cluster.launcher.wait(PATIENCE_S)
-        lines = [line for line in cluster.log().splitlines() if "unknown key" in line]
-    assert len(lines) == 16
-    assert lines[0].endswith(
-        "'timeout' in a client's header is ignored; did you mean 'timeout_ms'?"
-    )
-    assert lines[1].endswith("did you mean 'cancel'?")
+        assert client.ask(1, **unset).status == 200
+        refused = client.ask(1, timeout=500)
+        assert refused.status == 400
+        assert "'timeout'" in refused.fields["error"]
+        assert "timeout_ms" in refused.fields["error"]
 
 
 def test_json_and_text_get_a_400_unless_they_are_one_ascii_character():

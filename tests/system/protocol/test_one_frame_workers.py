@@ -1,18 +1,21 @@
-"""Pools with ``header = false``, whose workers get only the payload of a request."""
+"""Which workers get only the payload of a request, and which get its header, too."""
 
-import subprocess
 import sys
 from contextlib import ExitStack
 from decimal import Decimal
 from pathlib import Path
 
+import msgpack
 import numpy
 import pytest
+import zmq
 
 from balancer import Client, Cluster, ClusterError
+from balancer.net.keys.curve import new_secret
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.http import HttpClient
+from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_address, free_port
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -26,7 +29,14 @@ socket.bind(sys.argv[1])
 while True:
     socket.send(msgpack.packb(len(socket.recv_multipart())))
 """
-WARNING = "get two frames"
+NEEDS_HEADER = """
+import sys, zmq
+socket = zmq.Context().socket(zmq.REP)
+socket.bind(sys.argv[1])
+while True:
+    header, payload = socket.recv_multipart()
+    socket.send(payload)
+"""
 
 
 @pytest.fixture
@@ -99,6 +109,17 @@ def test_an_empty_result_declines_the_request(stack, launch, on_empty, asked):
             assert client.ask({"reply": packed}).body == result
 
 
+def test_an_empty_result_of_a_call_by_name_is_not_repeated(stack, launch):
+    addresses = (start(stack, WORKER, "a") for _ in range(2))
+    cluster = launch(one_frame_pool("p", *addresses) + 'routes = ["notify"]', 2)
+    with asker(cluster.address) as client:
+        for packed, result in EMPTY_RESULTS.items():
+            reply = client.ask({"reply": packed}, route="notify")
+            assert (reply.status, reply.body, reply.fields["attempts"]) == (200, result, 1)
+        declined = client.ask({"reply": b""}, route="notify")
+        assert (declined.status, [why for _, why in declined.tried]) == (503, ["empty"] * 2)
+
+
 def test_with_on_empty_answer_only_zero_bytes_decline_the_request(stack, launch):
     cluster = launch(one_frame_pool("p", start(stack, WORKER, "a")) + 'on_empty = "answer"', 1)
     with asker(cluster.address) as client:
@@ -109,7 +130,7 @@ def test_with_on_empty_answer_only_zero_bytes_decline_the_request(stack, launch)
 
 def test_in_a_pool_with_the_header_an_empty_result_is_an_answer(stack, launch):
     address = start(stack, [sys.executable, Path(__file__).with_name("pyzmq_worker.py")], "nil")
-    cluster = launch(one_frame_pool("p", address).replace("false", "true"), 1)
+    cluster = launch(one_frame_pool("p", address) + "header = true", 1)
     with asker(cluster.address) as client:
         reply = client.ask(0)
     assert (reply.status, reply.body) == (200, None)
@@ -117,18 +138,17 @@ def test_in_a_pool_with_the_header_an_empty_result_is_an_answer(stack, launch):
 
 def test_a_reload_changes_the_framing_of_a_connected_worker(stack, launch, config):
     pool = one_frame_pool("p", start_counter(stack))
-    cluster = launch(pool.replace("header = false", ""), 1)
+    cluster = launch(pool, 1)
     with asker(cluster.address) as client:
-        assert client.ask(0).body == 2
-        for header, frames in [("false", 1), ("true", 2)]:
-            reload(cluster, config, pool.replace("false", header))
+        assert client.ask(0).body == 1
+        for setting, frames in [("header = true", 2), ("", 1)]:
+            reload(cluster, config, pool + setting)
             wait_until(lambda frames=frames: client.ask(0).body == frames)
-    assert cluster.log().count(WARNING) == 1
 
 
 def test_a_worker_whose_address_is_replaced_keeps_its_framing(stack, launch, config):
     cluster, new = launch(one_frame_pool("p", start_counter(stack)), 1), free_address()
-    reload(cluster, config, one_frame_pool("p", new).replace("false", "true"))
+    reload(cluster, config, one_frame_pool("p", new) + "header = true")
     wait_until(lambda: cluster.worker("p-1")["endpoint"] == new)
     with asker(cluster.address) as client:
         assert client.ask(0).body == 1
@@ -136,43 +156,62 @@ def test_a_worker_whose_address_is_replaced_keeps_its_framing(stack, launch, con
         wait_until(lambda: client.ask(0).body == 2)
 
 
-def test_a_pool_that_a_reload_adds_gets_one_warning(stack, launch, config):
-    text = one_frame_pool("old", start_counter(stack))
-    cluster = launch(text, 1)
-    text += one_frame_pool("new", start_counter(stack)).replace("header = false", "")
-    for _ in range(2):
-        reload(cluster, config, text)
-    cluster.launcher.terminate()
-    cluster.launcher.wait(PATIENCE_S)
-    (line,) = [line for line in cluster.log().splitlines() if WARNING in line]
-    assert "the pool 'new'" in line
+def test_only_header_and_probe_give_a_worker_of_ones_own_two_frames(stack, launch):
+    frames = {
+        "": 1,
+        "header = false": 1,
+        "probe = false": 1,
+        'handler = "workers.demo:echo"\nworkers = 1\npolicy = "round_robin"': 1,
+        "header = true": 2,
+        "probe = true": 2,
+    }
+    pools = [
+        one_frame_pool(f"p{number}", start_counter(stack)) + f'routes = ["r{number}"]\n{setting}\n'
+        for number, setting in enumerate(frames)
+    ]
+    cluster = launch("".join(pools), len(pools) + 1)
+    with asker(cluster.address) as client:
+        for number, count in enumerate(frames.values()):
+            bodies = {client.ask("echoed", route=f"r{number}").body for _ in range(2)}
+            assert bodies - {"echoed"} == {count}, pools[number]
 
 
-@pytest.mark.parametrize(
-    ("choice", "frames", "warnings"),
-    [({}, 2, 1), ({"header": True}, 2, 0), ({"header": False}, 1, 0)],
-)
-def test_a_script_is_warned_until_it_chooses(stack, choice, frames, warnings):
-    pool = {"endpoints": [start_counter(stack)], **choice}
-    script = f"import balancer\nwith balancer.Cluster({pool}) as cluster: print(cluster.call(0))"
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
-    assert (done.stdout, done.stderr.count(WARNING)) == (f"{frames}\n", warnings)
+def test_a_worker_that_dies_for_lack_of_a_header_is_told_the_setting(stack, launch, config):
+    command = [sys.executable, "-c", NEEDS_HEADER]
+    pool = one_frame_pool("p", address := start(stack, command))
+    cluster = launch(pool, 1)
+    with asker(cluster.address) as client:
+        assert "set header = true in its pool" in client.ask(7).fields["error"]
+        cluster.wait_for_log("set header = true in its pool")
+        reload(cluster, config, pool + "header = true")
+        stack.enter_context(running([*command, address]))
+        cluster.wait_for_workers(1)
+        assert client.ask(7).body == 7
 
 
-@pytest.mark.parametrize("option", ["--key", "--concurrency"])
-def test_our_own_worker_that_announces_itself_gets_the_header(stack, tmp_path, option):
-    key, address = tmp_path / "key", free_address()
-    key.touch(0o600)
-    key.write_text(command_here("key").stdout)
-    options = {"key": str(key)} if option == "--key" else {}
+@pytest.mark.parametrize("kind", ["plain", "keyed", "lanes", "keyed lanes"])
+def test_our_own_worker_needs_neither_header_nor_probe(stack, tmp_path, kind):
+    key, address = tmp_path / "key", f"ipc://{tmp_path}/w" if kind == "plain" else free_address()
+    options = {"key": str(write_keys(key, new_secret()))} if "keyed" in kind else {}
     command = [sys.executable, "-m", "balancer", "worker", "workers.demo:echo", "--bind", address]
-    stack.enter_context(running([*command, option, options.get("key", "2")]))
-    pool = {"endpoints": [address], "header": False}
-    with Cluster(pool, timeout=PATIENCE_S, **options) as cluster:
+    command += ["--key", key] * ("keyed" in kind) + ["--concurrency", "2"] * ("lanes" in kind)
+    stack.enter_context(running(command))
+    with Cluster({"endpoints": [address]}, timeout=PATIENCE_S, **options) as cluster:
         assert cluster.call(Decimal("1.5")) == Decimal("1.5")
+        assert cluster.function("echo")(Decimal("2.5")) == Decimal("2.5")
+        assert list(cluster.map(range(4), chunksize=2)) == [0, 1, 2, 3]
 
 
-def test_no_advice_names_probe_which_the_pool_refuses(stack, launch):
+def test_a_plain_req_socket_can_call_our_own_worker_directly(stack):
+    command = [sys.executable, "-m", "balancer", "worker", "workers.demo:echo", "--bind"]
+    with zmq.Context() as context, context.socket(zmq.REQ) as socket:
+        socket.linger, socket.rcvtimeo = 0, int(PATIENCE_S * 1000)
+        socket.connect(start(stack, command))
+        socket.send(msgpack.packb("hello"))
+        assert socket.recv_multipart() == [msgpack.packb("hello")]
+
+
+def test_what_a_one_frame_worker_cannot_read_is_refused(stack, launch):
     http = HttpClient(free_port())
     options = "--http", http.host, "--batch-max", "4", "--max-body", "100000"
     cluster = launch(one_frame_pool("p", start_counter(stack)), 1, *options)
@@ -182,13 +221,10 @@ def test_no_advice_names_probe_which_the_pool_refuses(stack, launch):
             (lambda: list(client.map(range(4), chunksize=2)), "leave out chunksize"),
             (lambda: client.call(numpy.full(90_000, 200, "uint8")), "Send less"),
         ]:
-            with pytest.raises(ClusterError, match=advice) as caught:
+            with pytest.raises(ClusterError, match=f"{advice}.* 'failover-cluster worker'"):
                 call()
-            assert "probe" not in str(caught.value)
         assert client.call(numpy.zeros(20_000, "uint8")) == 1
         assert list(client.map(range(4))) == [1] * 4
         assert list(client.stream(0)) == [1]
-    assert http.post("/?a=1", {}).json == 1
-    cluster.wait_for_log("no worker has reported the function's signature")
-    cluster.wait_for_log("'batch_max' cannot take effect with header = false")
-    assert "probe" not in cluster.log()
+    assert http.post("/", {}).json == 1
+    assert http.post("/?a=1", {}).status == 400

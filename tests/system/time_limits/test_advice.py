@@ -106,18 +106,18 @@ def test_an_array_that_is_too_large_as_a_list_arrives_by_each_advice(tmp_path):
     address = f"ipc://{tmp_path}/w"
     array = numpy.arange(240_000).astype("u1")
 
-    def reply_with(max_body=300_000, probe=False):
-        pool = {"name": "own", "endpoints": [address], "probe": probe}
-        with Cluster(pool, max_body=max_body) as cluster:
+    def reply_with(max_body=300_000):
+        with Cluster({"name": "own", "endpoints": [address]}, max_body=max_body) as cluster:
             return cluster.send(array, timeout=PATIENCE_S)
 
-    with running([sys.executable, "-m", "balancer.worker", f"{__name__}:size", "--bind", address]):
+    with running([sys.executable, "-m", "tests.system.protocol.pyzmq_worker", address, "length"]):
         refused = reply_with()
         assert refused.status == 413
-        assert re.search("raise max_body. .* probe = true", refused.error)
+        assert re.search("raise max_body. .* 'failover-cluster worker'", refused.error)
         needed_bytes = int(re.search(r"payload of (\d+) bytes", refused.error)[1])
         assert reply_with(max_body=needed_bytes).body == len(array)
-        assert reply_with(probe=True).body == len(array)
+    with running([sys.executable, "-m", "balancer.worker", f"{__name__}:size", "--bind", address]):
+        assert reply_with().body == len(array)
 
 
 @pytest.mark.parametrize("concurrency", ["1", "2"])

@@ -110,7 +110,7 @@ def test_a_plain_worker_gets_plain_msgpack(context):
         with Cluster({"name": "plain", "endpoints": [address]}, **PATIENT) as cluster:
             for count in (1, 300):
                 future = cluster.submit(TYPED * count)
-                _, payload = worker.recv_multipart()
+                (payload,) = worker.recv_multipart()
                 worker.send(payload)
                 assert future.result() == msgpack.unpackb(payload) == PLAIN * count
 

@@ -34,7 +34,6 @@ def test_a_pool_has_its_own_workers_and_one_for_each_port(tmp_path) -> None:
         ({"endpoints": ["dns://localhost:65535-65536"]}, "needs a name and a port"),
         ({"endpoints": ["tcp://localhost:1-3", "tcp://localhost:3-5"]}, "named twice"),
         ({"endpoints": ["tcp://box:1-3"]}, "add --key"),
-        ({"endpoints": [], "probe": False}, "always probed"),
     ],
 )
 def test_wrong_endpoints_are_refused(keys, text) -> None:

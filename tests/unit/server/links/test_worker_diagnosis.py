@@ -4,6 +4,7 @@ import os
 import selectors
 import socketserver
 import sys
+from contextlib import closing
 from http.server import BaseHTTPRequestHandler
 from itertools import count
 
@@ -14,6 +15,7 @@ from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.wire.zmtp.worker_handshake import CURRENT, OPTIONAL_TIMEOUT_S, Capabilities, examine
+from balancer.worker.sockets.rep_socket import RepSocket, RouterSocket
 from tests.support.fakes.old_workers import (
     GREETING_3_0,
     READY,
@@ -60,6 +62,12 @@ def test_a_current_worker_is_found_and_gets_no_message(address):
     with peer(address.format(pid=os.getpid())) as worker:
         assert diagnose(worker.address.replace("127.0.0.1", "localhost")) == CURRENT
         assert not worker.has_message()
+
+
+@pytest.mark.parametrize("kind", [RepSocket, RouterSocket])
+def test_the_socket_of_our_own_worker_is_recognized(kind):
+    with zmq.Context() as context, closing(kind(context, "tcp://127.0.0.1:*", 1000)) as socket:
+        assert diagnose(socket.endpoint) == CURRENT._replace(runs_this_package=True)
 
 
 @pytest.mark.parametrize(

@@ -1,9 +1,8 @@
-"""The option ``header`` of a pool: its warning, its refusals, and how it is written."""
+"""The option ``header`` of a pool: its refusals, and how it is written."""
 
 import pytest
 
 from balancer.config.config_error_and_checks import ConfigError
-from balancer.config.header_warning import header_warnings
 from balancer.config.json_and_toml import from_json, to_json, to_toml
 from balancer.config.loading import from_options, load
 
@@ -20,28 +19,11 @@ def read(tmp_path):
     return read
 
 
-@pytest.mark.parametrize(
-    "text", [ENDPOINTS, "[[pool]]\nendpoints = []\n", f'{APP}{ENDPOINTS}routes = ["a"]\n']
-)
-@pytest.mark.parametrize("choice", ["header = true", "header = false"])
-def test_either_choice_that_the_warning_names_ends_it(read, text, choice):
-    (warning,) = header_warnings(read(text))
-    assert choice in warning
-    assert header_warnings(read(text + choice)) == []
-
-
-@pytest.mark.parametrize(
-    ("text", "fix"),
-    [
-        (f"{ENDPOINTS}probe = true\n", "a pool without 'probe'"),
-        (f'{ENDPOINTS}handler = "m:f"\n', "a pool without 'handler'"),
-        (APP + ENDPOINTS, "remove 'header', or give the pool 'routes'"),
-    ],
-)
-def test_a_pool_that_needs_the_header_gets_no_warning_and_cannot_turn_it_off(read, text, fix):
-    assert header_warnings(read(text)) == []
-    with pytest.raises(ConfigError, match=fix):
-        read(f"{text}header = false")
+@pytest.mark.parametrize("text", [ENDPOINTS, f'{ENDPOINTS}handler = "m:f"\n', APP + ENDPOINTS])
+def test_the_header_can_be_turned_off_except_beside_probe(read, text):
+    assert read(f"{text}header = false\nprobe = false").pools[0].header is False
+    with pytest.raises(ConfigError, match="'probe' needs the header"):
+        read(f"{text}header = false\nprobe = true")
 
 
 @pytest.mark.parametrize("choice", ["", "header = true", "header = false"])
