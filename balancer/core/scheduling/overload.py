@@ -28,7 +28,6 @@ just have finished in time.
 from collections.abc import Iterable
 
 from balancer.core.core_state import CoreState
-from balancer.core.default_limits import Limits
 from balancer.core.pools.backlog import Backlog
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.spare_slots import Spare
@@ -49,10 +48,10 @@ def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now:
     backlog = worker.pool.backlog or Backlog()
     if backlog.record_miss(request.runs.started_at - request.arrived_at, request.timeout_s):
         worker.pool.backlog = backlog
-    end_backlog_if_idle(worker.pool, queue, core.limits)
+    end_backlog_if_idle(worker.pool, queue)
 
 
-def end_backlog_if_idle(pool: Pool, queue: Queue, limits: Limits) -> None:
+def end_backlog_if_idle(pool: Pool, queue: Queue) -> None:
     """Note that the pool has caught up, if one of its workers is idle.
 
     With a long ``sticky_wait``, requests may spend most of their time waiting for the worker of
@@ -60,7 +59,7 @@ def end_backlog_if_idle(pool: Pool, queue: Queue, limits: Limits) -> None:
     waits.
     """
     if pool.backlog is not None and pool.idle:
-        wait_s = limits.sticky_wait_s
+        wait_s = pool.limits.sticky_wait_s
         is_brief = wait_s is not None and wait_s <= pool.backlog.missed_timeout_s / 2
         if is_brief or not queue.count_in(pool):
             pool.backlog = None

@@ -227,7 +227,7 @@ def _draw_settings(track: Track, pools: tuple[str, ...]) -> dict[str, PoolSettin
     or else the order of the pools decide."""
     has_routes, has_weights = track.chance(0.6), track.chance(0.6)
     routes, weights = ((), (ROUTES[0],), ROUTES[:2]), (None, 1, 3, 0, 2)
-    return {
+    settings = {
         pool: PoolSettings(
             routes=track.choice(routes) if has_routes else (),
             weight=track.choice(weights) if has_weights else None,
@@ -235,6 +235,9 @@ def _draw_settings(track: Track, pools: tuple[str, ...]) -> dict[str, PoolSettin
         )
         for pool in pools
     }
+    if not any(one.routes for one in settings.values()):
+        return settings  # pools without a handler, whose workers read every route themselves
+    return {pool: replace(one, handler_name="work") for pool, one in settings.items()}
 
 
 def _draw_overflow(track: Track, scenario: Scenario) -> Mapping[str, PoolSettings]:
