@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from balancer.net.keys.key_file import create_key_file
-from tests.support.clients import asker, plain_client
+from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.cluster_logs import log_file
 from tests.support.http import HttpClient
@@ -183,11 +183,3 @@ def test_an_http_error_has_the_id_of_the_log_and_of_trace(project):
         answer = http.post("/job", {"fail": "boom"}, X_Request_Id="mine")
         assert answer.headers["x-request-id"] == "mine"
         assert answer.json["request"].endswith("@mine")
-
-
-def test_a_mistake_of_a_client_is_a_warning_of_the_balancer(project):
-    with cluster_of(project, *JSON) as cluster, asker(cluster.address) as client:
-        client.send(None, misspelt=True)
-        record = json.loads(cluster.wait_for_log("the unknown key"))
-    assert (record["level"], record["source"]) == ("warning", "balancer")
-    assert "output" not in record

@@ -23,18 +23,18 @@ def refuse(text: str) -> None:
 def test_the_access_log_has_one_line_for_a_request() -> None:
     with LaunchedCluster(HANDLER, "-w", "1", "--access-log", *LONG_TIMEOUTS) as cluster:
         with balancer.Client(cluster.address, timeout=60) as client:
-            for text in [*TEXTS, "the last"]:
-                assert client.send(text, id=text, key=text, route=text).status == 500
+            for text in TEXTS:
+                assert client.send(text, id=text, key=text, route="refuse").status == 500
+            for text in TEXTS:
+                assert client.send(0, route=text).status == 404
+            client.send("the last")
         cluster.wait_for_log("ms: ValueError: the last")
         cluster.wait_for_log("| ValueError: the last")
         lines = [line for line in cluster.log().splitlines() if FORGED in line]
-    (about_route,) = [line for line in lines if "is ignored" in line]
-    assert re.match(r"\S+ balancer +the route 'x", about_route)
-    assert about_route.isprintable()
-    lines.remove(about_route)
     own = [line for line in lines if line.split()[1] == "balancer"]
-    assert len(own) == len(TEXTS)
-    assert all(re.match(r"\S+ balancer +request \S+ answered 500", line) for line in own)
+    answered = [line for line in own if re.match(r"\S+ balancer +request \S+ answered 500", line)]
+    assert len(answered) == len(TEXTS)
+    assert all("404" in line for line in own if line not in answered)
     printed = [line for line in lines if line not in own]
     assert all(re.match(r"\S+ refuse-1 +\| (ValueError: x|    )", line) for line in printed)
     assert all(line.isprintable() for line in lines)

@@ -1,4 +1,4 @@
-"""A call by the name of a pool, and by any name to a cluster of one remote pool."""
+"""A call by the name of a pool, and by the name of a remote worker's function."""
 
 import os
 import sys
@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from balancer import Client, Cluster
+from balancer.errors import NoRoute
 from tests.support.cluster import LaunchedCluster
 from tests.support.ports import free_address
 from tests.support.processes import running
@@ -30,11 +31,9 @@ def test_a_call_begins_at_the_named_pool_also_if_calls_arrive_together(tmp_path)
         assert [future.result() for future in futures] == NAMES * 20
         assert client.call("none", route="videos") == "videos"
         assert client.function("videos")("videos") == "rest"
-        assert client.send("rest", route="rest").status == 503
+        assert client.call("rest", route="rest") is None
         assert client.function("pool_unless")("images") == "videos"
-        assert client.function("misspelt")("none") == "images"
-        # Only the first ignored route is logged, so no earlier one has counted as ignored.
-        assert "'misspelt'" in cluster.wait_for_log("is ignored")
+        assert client.send("none", route="misspelt").status == 404
 
 
 @pytest.mark.parametrize("workers", [0, 1])
@@ -42,8 +41,8 @@ def test_a_cluster_knows_the_names_of_its_pools(workers):
     pools = [{"name": "a", "handler": "builtins:abs"}, {"name": "b", "handler": "builtins:repr"}]
     with Cluster(pools, workers=workers, try_timeout=NEVER_S) as cluster:
         assert [cluster.function(name)(-1) for name in "ab"] == [1, "-1"]
-        with pytest.raises(AttributeError, match="no function 'c'"):
-            cluster.function("c")
+        with pytest.raises(NoRoute, match="route is 'c'"):
+            cluster.function("c")(-1)
 
 
 def test_a_cluster_of_one_remote_pool_calls_its_function():
@@ -51,6 +50,7 @@ def test_a_cluster_of_one_remote_pool_calls_its_function():
     command = [sys.executable, "-m", "balancer", "worker", HANDLER, "--bind", address]
     with (
         running(command, env=os.environ | {"POOL": "remote"}),
-        Cluster({"name": "far", "endpoints": [address], "probe": True}) as cluster,
+        Cluster({"name": "far", "endpoints": [address]}) as cluster,
     ):
         assert cluster.function("pool_unless")(declining="none") == "remote"
+        assert cluster.send("none", route="other").status == 404

@@ -37,8 +37,25 @@ def test_a_nil_header_field_means_its_default() -> None:
     assert accepted(pack(dict.fromkeys(names)), PAYLOAD).header == Header()
 
 
-@pytest.mark.parametrize("header", [{"x-trace": [1, {"a": None}]}, {b"bytes": 1}, {"": 1}])
-def test_unknown_keys_are_ignored(header: dict[Any, Any]) -> None:
+@pytest.mark.parametrize(
+    ("key", "fix"),
+    [
+        ("Route", "did you mean 'route'?"),
+        ("ROUTE", "did you mean 'route'?"),
+        ("timeout", "did you mean 'timeout_ms'?"),
+        ("x-trace", "the keys are: "),
+        (b"bytes", "the keys are: "),
+        ("", "the keys are: "),
+    ],
+)
+def test_an_unknown_key_is_refused_with_the_nearest_one(key: Any, fix: str) -> None:
+    unreadable = refused(pack({"id": "mine", key: 1}), PAYLOAD)
+    assert f"there is no key {key!r}; {fix}" in unreadable.error
+    assert unreadable.id == "mine"
+
+
+@pytest.mark.parametrize("header", [{"x-trace": None}, {"by_name": True}, {"route": ""}])
+def test_some_keys_have_no_effect(header: dict[str, Any]) -> None:
     assert accepted(pack({**header, "priority": 2}), PAYLOAD).header == Header(priority=2)
 
 
@@ -119,11 +136,11 @@ def test_a_header_that_is_no_map_is_refused(value: Any) -> None:
 
 
 def test_a_header_at_its_size_limit_is_read_and_one_byte_more_is_not() -> None:
-    room = size_limits.HEADER_BYTES_MAX - len(pack({"x": "a" * 300})) + 300
-    at_limit = pack({"x": "a" * room})
+    room = size_limits.HEADER_BYTES_MAX - len(pack({"key": "a" * 300})) + 300
+    at_limit = pack({"key": "a" * room})
     assert len(at_limit) == size_limits.HEADER_BYTES_MAX
-    assert accepted(at_limit, PAYLOAD).header == Header()
-    beyond = pack({"x": "a" * (room + 1)})
+    assert accepted(at_limit, PAYLOAD).header == Header(key="a" * room)
+    beyond = pack({"key": "a" * (room + 1)})
     assert refused(beyond, PAYLOAD).error == (
         "header: it has 4097 bytes, but the limit is 4096 bytes"
     )

@@ -7,7 +7,7 @@ from balancer.core.actions import Forward, ForwardBatch
 from balancer.core.events import BatchReplied, ReplyArrived
 from balancer.core.vocabulary import Batching, Outcome, WorkerReply
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault
-from tests.faults.simulation.worlds.tasks import Reply, value_of
+from tests.faults.simulation.worlds.tasks import Reply, mark_of, reply_of
 from tests.faults.simulation.worlds.world import World
 
 if TYPE_CHECKING:
@@ -97,14 +97,13 @@ class BatchWork:
         if outcome is Outcome.GARBLED and self._track.chance(0.5):
             self._is_garbled = True
         self._dies_after = self._dies_after or behaviour is Behaviour.DIES_AFTER
-        value = value_of(one.request, self._process.worker)
-        self._replies.append(WorkerReply(outcome, status, value))
+        self._replies.append(reply_of(one.request, self._process.worker, outcome, status))
 
     def _reply(self) -> None:
         if not self._process.has_in_hand(self._task) or self._process.waits_for_thaw(self._reply):
             return
         if self._is_garbled:
-            garbled = [reply.value for reply in self._replies]
+            garbled = [mark_of(reply) for reply in self._replies]
             self._replies = [WorkerReply(Outcome.GARBLED, value=value) for value in garbled]
         if self._dies_after:
             self._process.reply_and_die(self._task, self._event())

@@ -5,11 +5,11 @@ from functools import partial
 
 from balancer.core.actions import Forward, ForwardBatch
 from balancer.core.events import ReplyArrived
-from balancer.core.vocabulary import Batching, Outcome, RequestId, WorkerId, WorkerReply
+from balancer.core.vocabulary import Batching, Outcome, RequestId, WorkerId
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.worlds.batch_work import BatchWork
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault, Scenario
-from tests.faults.simulation.worlds.tasks import Reply, Task, forwards_of, value_of
+from tests.faults.simulation.worlds.tasks import Reply, Task, forwards_of, reply_of
 from tests.faults.simulation.worlds.world import World
 
 _NO_ANSWER = {Behaviour.EMPTY, Behaviour.NOTHING, Behaviour.GARBLED, Behaviour.EXPIRED}
@@ -212,7 +212,7 @@ class Process:
         if not self.has_in_hand(task) or self.waits_for_thaw(partial(self._reply, task, behaviour)):
             return
         outcome, status = self.outcome_of(behaviour)
-        reply = WorkerReply(outcome, status, value_of(task.request, self.worker))
+        reply = reply_of(task.request, self.worker, outcome, status)
         took_s = None
         if task.wants_time:
             # A worker may not report its time at all, or report a wrong one.

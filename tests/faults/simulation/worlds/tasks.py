@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from balancer.core.actions import Forward, ForwardBatch
 from balancer.core.events import BatchReplied, ReplyArrived
-from balancer.core.vocabulary import RequestId, WorkerId, WorkerReply
+from balancer.core.vocabulary import Outcome, RequestId, WorkerId, WorkerReply
 
 Task = Forward | ForwardBatch
 Reply = ReplyArrived | BatchReplied
@@ -24,6 +24,20 @@ def value_of(request: RequestId, worker: WorkerId) -> bytes:
     return b"%d by %s#%d" % (request, worker.slot.encode(), worker.incarnation)
 
 
+def reply_of(request: RequestId, worker: WorkerId, outcome: Outcome, status: int) -> WorkerReply:
+    """Return the worker's reply to the request. A reply whose result is None has no value, so its
+    text tells whose reply it is."""
+    value = value_of(request, worker)
+    if outcome is Outcome.DONE:
+        return WorkerReply(outcome, status, error=value.decode())
+    return WorkerReply(outcome, status, value)
+
+
+def mark_of(reply: WorkerReply) -> bytes:
+    """Return what tells the request and the worker of a reply from ``reply_of``."""
+    return bytes(reply.value) or reply.error.encode()
+
+
 def replies_in(event: Reply) -> Sequence[WorkerReply]:
     return event.replies if isinstance(event, BatchReplied) else (event.reply,)
 
@@ -31,4 +45,4 @@ def replies_in(event: Reply) -> Sequence[WorkerReply]:
 def belongs_to(event: Reply, task: Task) -> bool:
     """Whether the event replies to this task, and not to an earlier one."""
     first = forwards_of(task)[0]
-    return replies_in(event)[0].value == value_of(first.request, event.worker)
+    return mark_of(replies_in(event)[0]) == value_of(first.request, event.worker)

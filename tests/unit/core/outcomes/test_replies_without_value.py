@@ -1,10 +1,13 @@
 """A handler that returns nothing: its work is done, or the request was not its own."""
 
+from dataclasses import replace
+
 import pytest
 
 from balancer.core.default_limits import Limits
 from balancer.core.events import Reconfigured, SlotAdded, SlotRetired
 from balancer.core.pool_settings import PoolSettings
+from balancer.core.vocabulary import Outcome, WorkerReply
 from tests.support.core.story import Story, answer, comes_up, done, empty, garbled, nothing, request
 
 
@@ -156,3 +159,36 @@ def test_a_once_request_that_was_declined_goes_to_the_next_copy() -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1, once=True))
     assert story.at(1000.1, empty("a")) == ["1 -> b (attempt 2)"]
+
+
+NIL, TEXT, CHUNK, OTHER_CHUNK = b"", b"\xa0", b"\x92\x92\x01\xc0\x80", b"\x92\x92\xc0\x02\x80"
+
+
+def after_empty_results(*values: bytes) -> Story:
+    """Return the story of a request to which one pool after another has given these results."""
+    slots = "abc"[: len(values)]
+    story = Story(pools={slot: slot for slot in slots})
+    story.at(1000.0, request(1))
+    for slot, value in zip(slots, values, strict=True):
+        story.at(1000.1, replace(done(slot), reply=WorkerReply(Outcome.DONE, 200, value)))
+    return story
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ([TEXT], TEXT),
+        ([TEXT, NIL], TEXT),
+        ([NIL, TEXT], b"\xc0"),
+        ([CHUNK, NIL], CHUNK),
+        ([NIL, CHUNK, CHUNK], CHUNK),
+    ],
+)
+def test_the_first_empty_result_is_the_answer_unless_a_later_pool_has_more(
+    values: list[bytes], expected: bytes
+) -> None:
+    assert after_empty_results(*values).answer().reply.value == expected
+
+
+def test_chunks_that_each_lack_a_result_of_the_other_are_an_error() -> None:
+    assert after_empty_results(CHUNK, OTHER_CHUNK, NIL).refusal().reason == "exhausted"

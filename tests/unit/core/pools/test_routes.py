@@ -15,7 +15,7 @@ from tests.support.core.story import Story, answer, comes_up, dies, empty, reque
 
 
 def settings(routes):
-    return {name: PoolSettings(routes=patterns) for name, patterns in routes.items()}
+    return {name: PoolSettings(routes=one, handler_name="work") for name, one in routes.items()}
 
 
 def pools_for(route, **routes):
@@ -56,28 +56,8 @@ def test_the_parts_around_a_star_may_not_overlap_in_a_route():
     assert pools_for("abba", x=("ab*ba",)) == "x"
 
 
-def test_without_patterns_a_route_is_ignored():
-    assert pools_for("anything", a=(), b=()) == "a b"
-
-
 def named(**handlers):
     return {pool: PoolSettings(handler_name=name) for pool, name in handlers.items()}
-
-
-@pytest.mark.parametrize(
-    ("route", "expected"),
-    [
-        ("preview", "endpoints first second"),
-        ("delete", "delete endpoints"),
-        ("first", "delete endpoints first second"),
-        ("img/preview", "delete endpoints first second"),
-        (None, "delete endpoints first second"),
-    ],
-)
-def test_the_name_of_a_handler_skips_the_pools_of_other_handlers(route, expected):
-    pools = named(delete="delete", endpoints=None, first="preview", second="preview")
-    found = Routes(Pools(pools, pools).order).assign(route)
-    assert " ".join(pool.name for pool in found) == expected
 
 
 @pytest.mark.parametrize(("pattern", "expected"), [("img/*", "plain"), ("pre*", "images")])
@@ -138,7 +118,7 @@ def test_a_request_without_a_pool_is_refused_at_once():
     assert story.at(1000.0, request(1, route="sound")) == ["1 <- 404 no_route"]
     assert story.actions[0].detail == (
         "the request's route is 'sound'; the pools serve the routes img/*, text: use one of these, "
-        "or add the route with the option 'routes' or with @task"
+        "or give a pool that route with its option 'name' or 'routes'"
     )
     assert story.at(1000.0, request(2)) == ["2 <- 404 no_route"]
     assert (
@@ -156,7 +136,9 @@ def test_waiting_requests_follow_the_routes_of_a_new_configuration():
 
 
 def weighted(**weights):
-    return {name: PoolSettings(weight=weight) for name, weight in weights.items()}
+    return {
+        name: PoolSettings(weight=weight, handler_name="work") for name, weight in weights.items()
+    }
 
 
 def turns(count, **weights):

@@ -1,45 +1,174 @@
-"""Which clusters refuse a call by a name that they do not know."""
+"""Which pools the name of a function or a pool selects."""
+
+from dataclasses import replace
 
 import pytest
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import Reconfigured
+from balancer.core.events import Reconfigured, RequestsArrived
 from balancer.core.pool_settings import PoolSettings
 from balancer.core.pools.all_pools import Pools
+from balancer.core.pools.functions import Functions
 from balancer.core.pools.routes import Routes
-from tests.support.core.story import Story, request
+from balancer.core.vocabulary import Batching
+from tests.support.core.story import Story, connects, dies, ready, request
 
-DELETE = PoolSettings(handler_name="delete")
-PREVIEW = PoolSettings(handler_name="preview")
-
-
-def routes_of(*pools: PoolSettings) -> Routes:
-    settings = {f"pool{number}": pool for number, pool in enumerate(pools)}
-    return Routes(Pools(settings, settings).order)
+ONE_FRAME = PoolSettings(header=False)
 
 
-def test_several_handlers_know_only_the_names_of_handlers_and_pools() -> None:
-    names = ["delete", "preview", "pool1", "preveiw", None]
-    assert [*filter(routes_of(DELETE, PREVIEW).is_unknown_name, names)] == ["preveiw"]
+def pool(handler, **settings):
+    """Return the settings and the functions of a pool whose worker is ready."""
+    module, _, name = handler.partition(":")
+    return PoolSettings(handler_name=name, **settings), Functions((name,), (module,))
+
+
+def starting(handler, **settings):
+    return pool(handler, **settings)[0], None
+
+
+def selected(route, module=None, **pools):
+    order = Pools(pools, {name: settings for name, (settings, _) in pools.items()}).order
+    for one in order:
+        one.functions = pools[one.name][1]
+    return " ".join(one.name for one in Routes(order).assign(route, module=module))
 
 
 @pytest.mark.parametrize(
-    "others",
+    ("route", "expected"),
     [
-        [],
-        [DELETE],
-        [PREVIEW, PoolSettings()],
-        [PREVIEW, PoolSettings(weight=1)],
-        [PoolSettings(handler_name="preview", routes=("*",))],
+        ("lookup", "near far"),
+        ("delete", "cleaner"),
+        ("near", "near far"),
+        ("far", "far"),
+        ("cleaner", "cleaner"),
+        ("lokup", ""),
+        ("img/lookup", ""),
+        (None, "near cleaner far"),
     ],
 )
-def test_other_clusters_do_not_check_names(others: list[PoolSettings]) -> None:
-    assert not routes_of(DELETE, *others).is_unknown_name("predict")
+def test_a_name_selects_only_pools_of_one_function_name(route, expected):
+    pools = {"near": pool("a:lookup"), "cleaner": pool("a:delete"), "far": pool("b:lookup")}
+    assert selected(route, **pools) == expected
 
 
-def test_an_unknown_name_is_refused_once_all_handlers_have_loaded() -> None:
-    loading = PoolSettings(handler_name="preview", routes=("*",))
-    story = Story(pools={"one": "a", "two": "-b"}, settings={"one": DELETE, "two": loading})
-    assert story.at(1000.0, request(1, route="preveiw", is_by_name=True)) == []
-    loaded = Reconfigured(Limits(), ("one", "two"), {"one": DELETE, "two": PREVIEW})
-    assert "404" in story.at(1000.0, loaded)[0]
+def test_the_only_pool_gets_no_other_name():
+    assert [selected(name, a=pool("m:square")) for name in ("square", "a", "cube")] == [
+        "a",
+        "a",
+        "",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("route", "expected"),
+    [("predict", "old new"), ("predict_v2", "old new"), ("new", "new"), ("delete", "")],
+)
+def test_pools_with_weights_are_versions_of_one_function(route, expected):
+    pools = {"old": pool("m:predict", weight=3), "new": pool("m:predict_v2", weight=1)}
+    assert selected(route, **pools) == expected
+
+
+def test_a_later_function_is_the_fallback_of_a_route_with_its_name():
+    task, plain = pool("cache:lookup", routes=("lookup",)), pool("source:lookup")
+    assert selected("lookup", task=task, plain=plain) == "task plain"
+    assert selected("lookup", plain=plain, task=task) == "task"
+
+
+def test_a_pool_with_routes_has_no_other_names():
+    assert [selected(name, a=pool("m:f", routes=("img",))) for name in "af"] == ["", ""]
+
+
+@pytest.mark.parametrize(
+    ("module", "expected"),
+    [
+        ("shop.images", "images videos"),
+        ("images", "images videos"),
+        ("src.shop.images", "images videos"),
+        ("videos", "videos"),
+        ("ages", ""),
+        ("other.images", ""),
+        ("videos.Editor", ""),
+    ],
+)
+def test_a_call_of_a_function_begins_at_that_function(module, expected):
+    pools = {"images": pool("shop.images:process"), "videos": pool("videos:process")}
+    assert selected("process", module, **pools) == expected
+
+
+def test_a_namesake_gets_no_call_while_the_functions_pool_starts():
+    pools = {"images": starting("images:process"), "videos": pool("videos:process")}
+    assert selected("process", "images", **pools) == "images"
+
+
+@pytest.mark.parametrize(("module", "expected"), [("m", "old new"), ("other", "")])
+def test_a_namesake_is_refused_beside_weights(module, expected):
+    pools = {"old": pool("m:predict", weight=3), "new": pool("n:predict_v2", weight=1)}
+    assert selected("predict", module, **pools) == expected
+
+
+def test_the_configuration_may_give_a_functions_name_to_another_one():
+    assert selected("price", "shop", price=pool("m:compute")) == "price"
+    assert selected("price", "shop", a=pool("m:compute", routes=("price",))) == "a"
+
+
+def test_a_pool_for_every_route_gets_no_call_of_a_function_that_is_served():
+    assert selected("f", "m", own=pool("m:f"), rest=pool("m:g", routes=("*",))) == "own"
+
+
+def test_an_unknown_name_is_refused_once_all_handlers_have_loaded():
+    one, two = PoolSettings(handler_name="delete"), PoolSettings(handler_name="preview")
+    settings = {"one": one, "two": replace(two, routes=("*",))}
+    story = Story(pools={"one": "a", "two": "-b"}, settings=settings)
+    assert story.at(1000.0, request(1, route="preveiw")) == []
+    loaded = Reconfigured(Limits(), ("one", "two"), {"one": one, "two": two})
+    assert story.at(1000.0, loaded) == ["1 <- 404 no_route"]
+    assert "the pools serve the routes delete, one, preview, two:" in story.refusal().detail
+
+
+def comes_up_with(worker, handler, routes=()):
+    modules = (handler.partition(":")[0],)
+    return connects(worker), replace(ready(worker), handler=handler, routes=routes, modules=modules)
+
+
+def remote(slots="-a"):
+    return Story(pools={"far": slots}, settings={"far": ONE_FRAME})
+
+
+def test_a_call_waits_until_a_remote_worker_has_told_its_functions():
+    story = remote()
+    assert story.at(1000.0, request(1, route="rotate"), request(2, route="crop")) == []
+    told = story.at(1000.1, *comes_up_with("a", "m:Pictures", ("crop", "resize")))
+    assert sorted(told) == ["1 <- 404 no_route", "2 -> a (attempt 1)"]
+
+
+def test_the_refusal_of_a_namesake_names_the_fix():
+    story = remote()
+    story.at(1000.0, *comes_up_with("a", "images:process"))
+    assert story.at(1000.1, request(1, route="process", module="videos")) == ["1 <- 404 no_route"]
+    assert story.refusal().detail == (
+        "the cluster's 'process' is not the one from 'videos': serve that function, or call the "
+        "cluster's with function('process')"
+    )
+
+
+def test_endpoints_with_different_handlers_have_no_function_name():
+    story = remote("-a -b")
+    story.at(1000.0, *comes_up_with("a", "m:square"), *comes_up_with("b", "m:cube"))
+    assert story.at(1000.1, request(1, route="cube")) == ["1 <- 404 no_route"]
+    story.at(1000.2, dies("a"), *comes_up_with("a#2", "m:cube"))
+    assert story.at(1000.3, request(2, route="cube")) == ["2 -> b (attempt 1)"]
+
+
+@pytest.mark.parametrize(
+    ("header", "expected"), [(True, "1 -> a (attempt 1)"), (False, "1 <- 404 no_route")]
+)
+def test_a_foreign_worker_gets_any_name_only_if_it_can_read_it(header, expected):
+    story = Story(pools={"far": "a"}, settings={"far": PoolSettings(header=header)})
+    assert story.at(1000.0, request(1, route="crop")) == [expected]
+
+
+def test_calls_that_arrive_together_each_go_to_their_own_function():
+    settings = {name: PoolSettings(handler_name=name) for name in "fg"}
+    story = Story(pools={"f": "a", "g": "b"}, settings=settings, batching=Batching.WHOLE)
+    arrivals = RequestsArrived((request(1, route="f"), request(2, route="g")))
+    assert story.at(1000.0, arrivals) == ["1 -> a (attempt 1)", "2 -> b (attempt 1)"]
