@@ -9,7 +9,6 @@ data:
     [[pool]]
     name = "resize"
     endpoints = ["dns://jobs-workers:6001"]
-    probe = true
 ---
 apiVersion: v1
 kind: Service

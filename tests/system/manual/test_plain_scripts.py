@@ -68,7 +68,7 @@ def test_the_client_with_a_window_stays_within_the_client_limit():
     assert bodies == {str(number): number for number in range(5000)}
 
 
-@pytest.mark.parametrize("setting", ["", "header = false"])
+@pytest.mark.parametrize("setting", ["", "header = true"])
 def test_the_plain_worker_answers_or_declines(tmp_path, setting):
     address, file = free_address(), tmp_path / "cluster.toml"
     file.write_text(f'[[pool]]\nname = "plain"\nendpoints = ["{address}"]\n{setting}')
