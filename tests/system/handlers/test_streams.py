@@ -73,7 +73,7 @@ def test_a_large_request_gets_a_stream_too(cluster: Cluster) -> None:
 
 
 def test_all_chunks_have_the_id_of_their_request(cluster: Cluster) -> None:
-    about = list(cluster.stream.describe(3, timeout=100, try_timeout=200))
+    about = list(cluster.stream(3, route="describe", timeout=100, try_timeout=200))
     assert len({id for id, _, _ in about}) == 1
     assert all(attempt == 1 and 100 - PATIENCE_S < left_s <= 100 for _, attempt, left_s in about)
 
@@ -145,7 +145,9 @@ def test_a_declined_stream_has_no_worker(cluster: Cluster) -> None:
 
 def test_the_timeouts_begin_again_with_each_chunk(cluster: Cluster) -> None:
     for timeout_s, limit_s in ((100, 100), (300, 200)):
-        [first_at], [ends_at] = cluster.stream.limits(None, timeout=timeout_s, try_timeout=250)
+        [first_at], [ends_at] = cluster.stream(
+            None, route="limits", timeout=timeout_s, try_timeout=250
+        )
         assert limit_s - 0.01 < ends_at - first_at < limit_s + PATIENCE_S
 
 
@@ -154,7 +156,7 @@ def test_a_chunk_that_takes_too_long_ends_the_stream() -> None:
         """Return the error after the first chunk. On a busy machine that one may be late, too."""
 
         def attempt() -> ClusterError | None:
-            assert cluster.call.double(2, try_timeout=PATIENCE_S) == 4  # a worker is ready
+            assert cluster.call(2, route="double", try_timeout=PATIENCE_S) == 4  # a worker is ready
             got, error = chunks_and_error(stream([0, NEVER_S], **options))
             return error if got == [0] else None
 
@@ -219,7 +221,9 @@ def test_a_cancelled_task_frees_the_worker_after_its_chunk(
 ) -> None:
     async def read() -> None:
         async with AsyncClient(cluster.address, timeout=PATIENCE_S) as client:
-            chunks = client.stream.wait_then_hang(str(tmp_path / "go"), try_timeout=PATIENCE_S)
+            chunks = client.stream(
+                str(tmp_path / "go"), route="wait_then_hang", try_timeout=PATIENCE_S
+            )
             chunk = asyncio.ensure_future(anext(chunks))
             await wait_until_async((tmp_path / "go.begun").exists)
             chunk.cancel()

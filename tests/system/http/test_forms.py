@@ -77,7 +77,7 @@ def test_a_model_within_a_form_is_json(api, crop):
         ("resize", [("picture", FILE), ("picture", FILE), ("width", "1")], "picture: Input"),
         ("optional", [("mask", FILE)], "no argument for 'picture'"),
         ("page", [("pdf", FILE), ("crop", "left")], "the field 'crop' is not valid JSON"),
-        ("one_file", [("picture", FILE), ("width", "1")], "@task(unpack=True, validate=True)"),
+        ("one_file", [("picture", FILE), ("width", "1")], "@task(unpack=True)"),
         ("one_file", [("picture", "a.png")], "the form has no file"),
     ],
 )

@@ -1,9 +1,11 @@
 """Forms and queries reach a function alike, wherever its worker runs and beside its canary."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import httpx
 import pytest
+import zmq
 
 from balancer import Client
 from tests.support.cluster import LaunchedCluster
@@ -33,9 +35,9 @@ def cluster_of(folder, *pools):
 
 @pytest.mark.gate_takes_every(2)
 @pytest.mark.parametrize("options", [(), ("--concurrency", "2")])
-def test_a_probed_worker_tells_its_signature(tmp_path, options):
+def test_a_remote_worker_tells_its_signature(tmp_path, options):
     address = free_address()
-    pool = f'name = "remote"\nendpoints = ["{address}"]\nprobe = true'
+    pool = f'name = "remote"\nendpoints = ["{address}"]'
     with (
         cluster_of(tmp_path, pool) as (_, client),
         started(f"{HANDLERS}:store", *options, bind=address),
@@ -57,18 +59,28 @@ def test_a_remote_worker_answers_while_the_local_one_loads(tmp_path):
         (tmp_path / "loaded").touch()
 
 
-def test_an_unknown_signature_is_logged_once(tmp_path):
+def test_without_a_signature_a_query_is_refused_and_a_form_is_logged_once(tmp_path):
     address = free_address()
     pool = f'name = "remote"\nendpoints = ["{address}"]'
     with (
-        started(f"{HANDLERS}:store", bind=address),
+        zmq.Context() as context,
+        context.socket(zmq.REP) as worker,
+        ThreadPoolExecutor(1) as threads,
         cluster_of(tmp_path, pool) as (cluster, client),
     ):
+        worker.linger, worker.rcvtimeo = 0, int(PATIENCE_S * 1000)
+        worker.bind(address)
         cluster.wait_for_workers(1)
+        refusal = client.post("/remote?copies=5", json=1)
+        assert refusal.status_code == 400
+        assert "no worker has reported the function's signature" in refusal.json()["error"]
         for _ in range(3):
-            assert client.post("/remote?copies=5", files=FORM).json() == repr(["007", "false", 1])
-        assert "probe = true" in cluster.wait_for_log("the URL's query is ignored")
-    assert cluster.log().count("the URL's query is ignored") == 1
+            echo = threads.submit(lambda: worker.send(worker.recv()))
+            answer = client.post("/remote?utm_source=a", files=FORM)
+            assert answer.json() == {"name": "007", "public": "false"}
+            echo.result()
+        cluster.wait_for_log("passed as strings")
+    assert cluster.log().count("passed as strings") == 1
 
 
 def test_a_canary_keeps_the_signature(tmp_path):
@@ -81,10 +93,10 @@ def test_a_canary_keeps_the_signature(tmp_path):
     assert {one.text.strip().strip('"') for one in answers} == {CONVERTED}
 
 
-def test_a_handler_beside_a_task_answers_to_its_name_but_gets_no_new_path(tmp_path):
+def test_a_handler_beside_a_task_answers_to_its_own_name_and_to_its_pools(tmp_path):
     named = f'handler = "{HANDLERS}:half"\nworkers = 1\nname = "quick"'
     task = f'handler = "{HANDLERS}:store"\nworkers = 1'
     with cluster_of(tmp_path, named, task) as (cluster, http), Client(cluster.address) as client:
         cluster.wait_for_workers(2)
         assert client.call.half(4) == http.post("/quick", json=4).json() == 2
-        assert http.post("/half", json=4).status_code == 404
+        assert http.post("/half", json=4).json() == 2

@@ -42,4 +42,5 @@ class Rows:
             "map": {"key": 1},
             "set": {1},
             "text": "x",
+            "tuple": ([1],),
         }[requests[0]]

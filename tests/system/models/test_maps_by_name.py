@@ -1,4 +1,4 @@
-"""With ``validate``, a map that the first parameter would refuse fills the parameters by name."""
+"""A map fills the validated parameters of a task by name, unless the first may take a map."""
 
 from typing import Annotated, Any
 
@@ -7,6 +7,8 @@ from pydantic import BaseModel, BeforeValidator, Field
 
 from balancer import BadRequest, task
 from balancer.worker.loading.call_arguments import taking_requests
+
+READ_TEXT = Annotated[str, BeforeValidator(str)]
 
 
 class Box(BaseModel):
@@ -37,11 +39,16 @@ def test_a_map_fills_the_parameters_and_any_other_request_is_the_first(kind, val
     assert handler(kind)(value) == (value, 3)
 
 
-@pytest.mark.parametrize(
-    "kind", [Box, Box | bytes, dict, Any, Annotated[str, BeforeValidator(str)]]
-)
-def test_a_first_parameter_that_may_take_a_map_gets_it_whole(kind):
+@pytest.mark.parametrize("kind", [Box, Box | bytes, dict])
+def test_a_first_parameter_that_asks_for_a_map_gets_it_whole(kind):
     assert handler(kind)({"first": 1, "width": 5})[1] == 3
+
+
+@pytest.mark.parametrize("kind", [Any, READ_TEXT, READ_TEXT | None])
+def test_a_first_parameter_that_may_take_a_map_gets_only_one_that_is_not_the_arguments(kind):
+    assert handler(kind)({"first": 1, "height": 5})[1] == 3
+    with pytest.raises(BadRequest, match="or the arguments by name"):
+        handler(kind)({"first": 1, "width": 5})
 
 
 def test_unpack_false_keeps_the_other_parameters_from_callers():

@@ -42,7 +42,7 @@ def test_a_call_reports_a_dropped_value_too(capsys):
 def test_batch_may_return_whatever_yields_a_row_for_each_request():
     with Cluster(ROWS, workers=0) as cluster:
         assert (cluster.call("tensor"), cluster.call("range")) == ([1, 2], 7)
-        for kind in ("scalar", "frame", "map", "set", "text"):
+        for kind in ("scalar", "frame", "map", "set", "text", "tuple"):
             with pytest.raises(HandlerError, match="must return a list of results"):
                 cluster.call(kind)
 

@@ -10,7 +10,7 @@ from balancer.errors import NoRoute, Unavailable
 from tests.support.handlers import embedded_jobs as jobs
 from tests.support.handlers import tasks
 from tests.support.ports import free_address
-from tests.support.waiting import NEVER_S, PATIENCE_S
+from tests.support.waiting import NEVER_S
 
 
 @pytest.mark.slow
@@ -24,7 +24,7 @@ def test_each_task_is_called_by_its_name() -> None:
 
     with Cluster([tasks.half, tasks.Methods], workers=1) as cluster:
         assert cluster.call.half(8) == 4
-        assert cluster.call.echo({"a": 1}, timeout=PATIENCE_S, once=True) == {"a": 1}
+        assert cluster.call.echo({"a": 1}) == {"a": 1}
         assert cluster.call(8, route="half") == 4
         assert cluster.submit.half(8).result() == 4
         assert list(cluster.map.half([8, 6])) == [4, 3]
@@ -47,7 +47,7 @@ def test_a_request_beyond_its_limits_goes_to_the_next_worker_until_none_is_left(
 
 @pytest.mark.slow
 def test_a_crash_that_no_other_worker_may_repeat_is_in_the_error() -> None:
-    text = r"\(crash-1 died while it had the request\)"
+    text = r"\(crash-1 died while it had the request\b"
     with Cluster(tasks.crash, workers=1) as cluster, pytest.raises(Unavailable, match=text):
         cluster.call.crash(1)
 
@@ -73,8 +73,16 @@ def test_client_call_keeps_the_signature_name_and_docstring_of_a_method() -> Non
 def test_a_cluster_without_names_does_not_give_the_call_to_its_first_handler() -> None:
     with Cluster(jobs.double, workers=0) as cluster:
         assert cluster.call(3) == 6
-        with pytest.raises(AttributeError, match=r"no function 'half' .* with @task"):
+        with pytest.raises(NoRoute, match="route is 'half'"):
             cluster.call.half(3)
+
+
+@pytest.mark.parametrize("method", ["call", "submit", "stream"])
+@pytest.mark.parametrize("keyword", ["key", "size"])
+def test_a_call_by_name_takes_no_keywords(method, keyword) -> None:
+    with Client(free_address(), timeout=0.1) as client:
+        with pytest.raises(TypeError, match=rf'{method}.half\(\) takes no .*function\("half"'):
+            getattr(client, method).half(8, **{keyword: "a"})
 
 
 def test_the_only_task_also_gets_requests_without_a_name() -> None:

@@ -44,7 +44,6 @@ def test_json_may_have_a_wrong_type(kind):
         (form((FILE, b"a")), "multipart/form-data; boundary*=b; boundary*0=b", "valid multipart"),
         (form((FILE * 200, b"a")), FORM, "the headers of a part do not end within"),
         (form((FILE + b"Content-Transfer-Encoding: base64\r\n", b"YQ==")), FORM, "as they are"),
-        (b"size=640", "application/x-www-form-urlencoded", "not valid JSON: .*unpack=True"),
         (b"\xff\xd8\xff", "", "not valid JSON: .* application/octet-stream"),
         (b"{", "application/ld+json", "not valid JSON"),
     ],

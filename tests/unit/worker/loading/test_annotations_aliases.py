@@ -10,7 +10,6 @@ import pytest
 from balancer.errors.handler import BadRequest
 from balancer.worker.loading.descriptions import describe_handler
 from balancer.worker.loading.handler_import import UnknownHandler
-from balancer.worker.loading.several_arguments import item_test
 from balancer.worker.loading.validation import argument_validator, request_validator
 
 TOP = """
@@ -116,7 +115,6 @@ if sys.version_info >= (3, 12):
     def test_an_alias_inside_itself_is_shown_as_any_value_and_still_checked(load):
         walk = load("def walk(tree: Tree, depth=1): ...").walk
         assert described("walk")[0]["request"]["anyOf"][1] == {"type": "array", "items": {}}
-        assert item_test(walk)([1, [2]])
         validate = argument_validator(walk, unpacks=True)
         assert validate([[["1"]]])[0] == ([[[1]]],)
         with pytest.raises(BadRequest):

@@ -1,10 +1,14 @@
 """The arguments of a handler are made from its request: whole, unpacked or validated."""
 
+from dataclasses import dataclass
+from functools import partial
+
 import pytest
 
 from balancer import BadRequest, task
 from balancer.worker.loading.call_arguments import taking_requests
 from balancer.worker.loading.handler_import import parameters_of
+from tests.support.web.direct_requests import Served, returning_arguments
 
 
 def called_with(function, request):
@@ -30,3 +34,91 @@ def test_a_validated_function_gets_converted_arguments_from_a_map_or_a_lone_valu
     assert called_with(repeat, {"text": "ab", "times": "2"}) == "abab"
     with pytest.raises(BadRequest, match="times"):
         called_with(repeat, {"text": "ab", "times": "many"})
+
+
+@pytest.mark.parametrize(
+    "first", ["a: str", "a: bytes", "a: 'int | None'", "a: float", "a: bool", "a: list[dict]"]
+)
+def test_only_a_task_opens_its_optional_parameters(first):
+    source = f"def f({first}, folder='public'): return [a, folder]"
+    opened, private = Served(f"@task\n{source}"), Served(source)
+    assert opened.call({"a": 1, "folder": "secret"}) == [1, "secret"]
+    assert opened.json({"a": 1}, "folder=secret") == [1, "secret"]
+    for answer in (
+        private.call({"a": 1, "folder": "secret"}),
+        private.json(1, "folder=secret"),
+        private.multipart([("a", "1"), ("folder", "secret")]),
+    ):
+        assert answer.startswith("400: ")
+        assert "@task(unpack=True)" in answer
+
+
+@pytest.mark.parametrize(
+    ("parameters", "request_"),
+    [
+        ("a, b=0", {"a": 1}),
+        ("a, *, b=0", {"a": 1, "b": 2}),
+        ("a=0, b=0", {"b": 2}),
+        ("a, **options", {"a": 1, "c": 2}),
+        ("a: Any, b=0", {"a": 1, "b": 2}),
+        ("a: tuple, b=0", {"a": [1], "b": 2}),
+        ("a: 'Unknown', b=0", {"a": 1, "b": 2}),
+    ],
+)
+def test_a_map_that_reads_in_two_ways_is_refused_and_each_fix_works(parameters, request_):
+    refusal = returning_arguments(parameters).call(request_)
+    assert refusal.startswith("400: the map could be the argument 'a', or the arguments by name")
+    assert returning_arguments(parameters, "unpack=False").call(request_).startswith(f"[{request_}")
+    unpacked = returning_arguments(parameters, "unpack=True")
+    assert unpacked.call(request_) == unpacked.function(**request_)
+
+
+@pytest.mark.parametrize(
+    ("parameters", "request_"),
+    [
+        ("a", {"a": 1}),
+        ("a, b=0", {"b": 2}),
+        ("a, b=0", {"a": 1, "c": 2}),
+        ("a=0, b=0", {}),
+        ("a=0, **options", {"c": 2}),
+        ("a: dict, b=0", {"a": 1, "b": 2}),
+        ("a: Mapping[str, int] | str, b=0", {"a": 1, "b": 2}),
+    ],
+)
+def test_any_other_map_arrives_whole(parameters, request_):
+    served = returning_arguments(parameters)
+    assert served.call(request_) == served.function(request_)
+
+
+@dataclass
+class Query:
+    text: str = ""
+
+
+def test_a_class_asks_for_the_whole_map_only_if_it_has_a_field_of_the_parameters_name():
+    def with_field(text: Query, limit=10):
+        return text
+
+    def without_field(query: Query, limit=10): ...
+
+    assert called_with(with_field, {"text": "tea"}) == {"text": "tea"}
+    with pytest.raises(BadRequest, match="could be the argument 'query'"):
+        called_with(without_field, {"query": {"text": "tea"}, "limit": 5})
+
+
+@pytest.mark.parametrize("more", ["width=1", "*, width", "width=1, **options"])
+def test_no_request_sets_an_argument_that_partial_has_fixed(more):
+    source = f"@task\ndef export(name: str, folder='', {more}): return [width, folder]\n"
+    served = Served(source + "f = functools.partial(export, folder='public')")
+    assert served.json({"name": "a"}, "width=2")[1] == "public"
+    assert served.call({"name": "a", "width": 2, "folder": "secret"}).startswith("400")
+    assert served.json({"name": "a", "width": 2}, "folder=secret").startswith("400")
+    assert "secret" not in served.call(["a", "secret", 2])
+
+
+def test_a_partial_of_a_closed_task_stays_closed():
+    @task(unpack=False)
+    def export(model, name: str, folder="public"):
+        return folder
+
+    assert called_with(partial(export, 0), {"name": "a", "folder": "secret"}) == "public"

@@ -150,8 +150,22 @@ def test_the_schema_of_a_recursive_type_has_a_limited_depth(module):
 
 
 def test_a_description_that_is_too_long_for_a_report_is_shortened(module):
+    whole = described("typed")
     module.typed.__doc__ = "Summary.\n" + "x" * DESCRIPTIONS_BYTES_MAX
-    assert described("typed") == Description("Summary.")
+    short = described("typed")
+    assert (short.text, short.answer) == ("Summary.", {})
+    assert (short.request, short.signature) == (whole.request, whole.signature)
+
+
+def test_a_shortened_description_keeps_the_types_of_the_fields_but_not_of_theirs(module):
+    inner = pydantic.create_model("Inner", rank=int)
+    outer = pydantic.create_model("Outer", sizes=list[int], inner=inner)
+    module.typed.__annotations__ = dict.fromkeys(module.typed.__annotations__, outer)
+    module.typed.__doc__ = "x" * DESCRIPTIONS_BYTES_MAX
+    assert described("typed").request["properties"] == {
+        "sizes": {"type": "array", "items": {"type": "integer"}},
+        "inner": {"type": "object"},
+    }
 
 
 def test_a_handler_that_cannot_be_inspected_has_no_description(module):

@@ -4,7 +4,7 @@ from functools import lru_cache, partial, partialmethod, singledispatchmethod, w
 
 import pytest
 
-from balancer import Cluster, task
+from balancer import BadRequest, Cluster, task
 from balancer.worker.handler import load
 from balancer.worker.loading.handler_import import UnknownHandler
 
@@ -54,13 +54,14 @@ def test_an_unserved_method_is_named_and_the_advice_serves_it(define, decorator,
     with pytest.raises(UnknownHandler, match=r"Model\.predict serves no route: to serve a"):
         load(define(predict=predict))
     with Cluster(define(predict=predict, clean=clean), workers=0) as cluster:
-        assert cluster.call("a") == "helper"
-        assert cluster.send("a", route="predict").body != "A"
+        with pytest.raises(BadRequest, match="give the served method @task"):
+            cluster.call("a")
+        assert cluster.call.clean("a") == "helper"
+        assert cluster.send("a", route="predict").status == 404
     note = capsys.readouterr().err
     assert (
         "Model.predict serves no route: to serve a method, write @task as its top decorator"
     ) in note
-    assert "Model.clean answers instead" in note
 
     spec = define(predict=task(retries=0)(predict), _clean=clean)
     with Cluster(spec, workers=0) as cluster:

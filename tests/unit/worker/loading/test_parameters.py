@@ -119,10 +119,6 @@ def whole(a, b="own"):
     return [a, b]
 
 
-def named_whole(request, b="own"):
-    return [request, b]
-
-
 class Instances:
     @passing
     def __call__(self, a, b):
@@ -177,7 +173,7 @@ def test_the_items_of_a_request_are_the_arguments(name, request_):
 @pytest.mark.parametrize(
     "name",
     [
-        *("optional", "whole", "named_whole", "supplied", "stored", "defaulted", "prebound"),
+        *("optional", "whole", "supplied", "stored", "defaulted", "prebound"),
         *("patched", "filled"),
     ],
 )
@@ -221,18 +217,6 @@ def test_a_batch_cannot_be_unpacked():
         load(f"{__name__}:Batches")
 
 
-def test_the_first_worker_names_the_option_where_it_may_be_missing(capsys, monkeypatch):
-    for number in "12":
-        monkeypatch.setenv("WORKER_NUMBER", number)
-        for name in ("optional", "whole", "named_whole", "unpacked", "pair"):
-            load(f"{__name__}:{name}")
-    (line,) = capsys.readouterr().err.splitlines()
-    assert line.startswith(
-        "optional gets the whole request as 'a', unless it is called through client.function"
-    )
-    assert "@task(unpack=True, validate=True)" in line
-
-
 def test_the_parameters_are_described():
     assert json.loads(describe_handler(f"{__name__}:subtract"))[""]["request"] == {
         "type": "object",
@@ -249,10 +233,10 @@ def test_the_parameters_are_described():
 
 def test_a_call_takes_several_arguments():
     with Cluster([subtract, later_chunks], workers=0) as cluster:
-        assert cluster.call.subtract(3, 1, timeout=60) == cluster.call(3, 1, route="subtract") == 2
+        assert cluster.call.subtract(3, 1) == cluster.call(3, 1, route="subtract") == 2
         assert cluster.submit.subtract(3, 1, 2).result() == 4
         assert [*cluster.map.subtract([(3, 1), {"a": 1, "b": 3}])] == [2, -2]
-        assert [*cluster.stream.later_chunks(1, 2)] == [1, 2]
+        assert [*cluster.stream.later_chunks([1, 2])] == [1, 2]
         with pytest.raises(BadRequest, match="'b'"):
             next(cluster.stream.later_chunks(1))
         with pytest.raises(HandlerError, match="TypeError: unsupported operand"):

@@ -1,7 +1,7 @@
 """With status 200, a function has got what a direct call would give it.
 
-The two ways that the guides teach have no exception. For the older ways, the only exceptions are
-the rows of the manual's table "Differences from a direct call".
+With ``client.function`` or with the advised options there is no exception. Otherwise the only
+exceptions are the rows of the manual's table "Differences from a direct call".
 """
 
 import re
@@ -55,34 +55,25 @@ def test_with_the_advised_options_http_gives_those_arguments_or_a_400(seed):
 
 def test_the_advice_of_a_400_leads_to_the_right_value():
     texts = Argument("texts", "list[str]", "", ["a", "b"])
-    function = Function([texts, Argument("upper", "bool", "True", False)], None, False)
+    function = Function([texts, Argument("upper", "bool", "True", False)], False, False)
     refusal = function.serve().json(texts.value, "upper=false")
-    assert re.search(r"^400.*unpack=True, validate=True.*by name", refusal)
+    assert re.search(r"^400.*by name.*unpack=True", refusal)
     advised = function._replace(unpack=True, validate=True).serve()
     assert advised.json(texts.value, "upper=false").startswith("400")
     assert advised.json({"texts": texts.value}, "upper=false") == "[['a', 'b'], False]"
 
 
-# --- the older ways -------------------------------------------------------------------------------
+# --- the other ways -------------------------------------------------------------------------------
 
 
 def is_unpacked(function):
     return function.unpack or sum(not one.default for one in function.parameters) > 1
 
 
-def is_one_list(function, way):
-    first, values = function.parameters[0], [one.value for one in way.in_body]
-    if way.kind != "call" or len(values) < 2 or is_unpacked(function):
-        return False
-    are_lists = {isinstance(one, list | tuple | numpy.ndarray) for one in values}
-    are_items = are_lists == {True} and first.annotation in ("list", "list[list[int]]")
-    return are_items or function.unpack is False or first.name == "request"
-
-
 def is_whole_request(function, way):
-    takes_form = function.parameters[0].annotation in ("", "dict", "numpy.ndarray")
-    takes_form |= function.parameters[0].annotation == "Literal[1, 2]" and not function.validate
-    is_whole = way.kind in ("map", "list") or (way.kind == "multipart" and takes_form)
+    first, *further = function.parameters
+    asks_for_map = function.unpack is False or not further or first.annotation == "dict"
+    is_whole = way.kind == "list" or (way.kind in ("map", "multipart", "url") and asks_for_map)
     return is_whole and not is_unpacked(function)
 
 
@@ -104,18 +95,11 @@ def is_upload_of_json(function, way):
 
 
 EXCEPTIONS = {
-    "one list": is_one_list,
     "whole request": is_whole_request,
     "sole list or map": is_sole_list_or_map,
     "text without a type": is_text_without_type,
     "upload of JSON": is_upload_of_json,
 }
-
-
-def annotated(argument):
-    kind = type(argument.value)
-    name = "numpy.ndarray" if kind is numpy.ndarray else kind.__name__
-    return argument._replace(annotation=argument.annotation or name)
 
 
 def answer_after_advice(function, way):
@@ -125,10 +109,7 @@ def answer_after_advice(function, way):
         return answer_after_advice(function, way._replace(send=partial(way.send, kind=BINARY)))
     if answer.startswith("400") and "unpack=True" in answer:
         assert not function.unpack, answer
-        assert "decorate the function with @task(unpack=True, validate=True)" in answer
-        return answer_after_advice(
-            Function([*map(annotated, function.parameters)], True, True), way
-        )
+        return answer_after_advice(function._replace(unpack=True), way)
     return function, answer
 
 
@@ -136,7 +117,9 @@ def check_all_ways(function, given):
     direct = function.serve().function(*[one.value for one in given])
     for way in ways_to_send(given):
         written, answer = answer_after_advice(function, way)
-        if not any(applies(written, way) for applies in EXCEPTIONS.values()):
+        if way.kind == "call" and len(given) > 1 and function.unpack is False:
+            assert answer.startswith("400: the handler takes one value")
+        elif not any(applies(written, way) for applies in EXCEPTIONS.values()):
             assert answer == direct, f"{written.source}\n{way[:3]}"
 
 

@@ -24,7 +24,10 @@ def check(answer, expected):
     [
         (EMBED, VALIDATE, [("audio", b"a")], [None, b"a"]),
         (EMBED, VALIDATE, [("file", b"a")], [b"a", None]),
-        (EMBED, "", [("audio", b"a")], UNPACK),
+        (EMBED, "", [("audio", b"a")], [None, b"a"]),
+        (EMBED, "unpack=False", [("audio", b"a")], UNPACK),
+        ("image=None, audio=None", "", [("audio", b"a")], UNPACK),
+        ("job, size: int = 1", "", [("job", "a"), ("size", "5")], UNPACK),
         ("image=None, audio=None", UNPACK, [("audio", b"a")], [None, b"a"]),
         ("files: list[bytes]", "", [("files", b"a")], [[b"a"]]),
         ("files: list[bytes]", "", [("file", b"a")], [[b"a"]]),
@@ -56,15 +59,26 @@ def test_a_part_fills_the_parameter_of_its_name(parameters, options, parts, expe
         (THUMB, VALIDATE, b"picture=a&width=6", "width=5", [b"a", 6]),
         (THUMB, VALIDATE, b'{"picture": "a"}', "width=5", [b"a", 5]),
         (THUMB, VALIDATE, b'{"a": 1}', "", [b'{"a": 1}', 128]),
-        (THUMB, "", b"a", "width=5", UNPACK),
+        (THUMB, "", b"a", "width=5", [b"a", 5]),
+        (THUMB, "", b"", "picture=a", [b"a", 128]),
+        (THUMB, "", b"{}", "", [b"{}", 128]),
+        (THUMB, "", b'{"width": 1, "b": 2}', "", [b'{"width": 1, "b": 2}', 128]),
+        (THUMB, "", b'{"width": 5}', "", "no argument for 'picture'"),
+        (THUMB, "", b'{"picture": "a", "widht": 5}', "", "no parameter 'widht'"),
         (THUMB, "validate=True, unpack=False", b"a", "width=5", UNPACK),
         ("items: list[int], n: int = 1", VALIDATE, b"[1, 2]", "n=5", [[1, 2], 5]),
         ("count: int", "", b"", "count=5", [5]),
-        ("count: int", "", b"", "other=5", "the body is empty"),
-        ("request", "", b"1", "request=2&%ff=%ff", [1]),
-        ("request", "", b"a=1", "", "not valid JSON"),
+        ("count: int", "", b"", "other=5", "cannot set 'other'"),
+        ("request", "", b"1", "request=2&_=1&utm_source=a", [1]),
+        ("request", "", b"1", "%ff=%ff", "unpack=False"),
+        ("request", "unpack=False", b"1", "token=a&%ff=%ff", [1]),
+        ("*items", "unpack=False", b"1", "token=a", [(1,)]),
+        ("*items, separator=','", "", b"", "separator=a", "cannot set 'separator'"),
+        ("request", "", b"a=1", "", [{"a": "1"}]),
+        ("count: int", "", b"count=1", "", [1]),
+        ("count: int", "", b"other=1", "", "takes one value"),
         ("**options", UNPACK, b"{'a': 'b=c'}", "", "not valid JSON"),
-        ("a, b, **options", "", b"[1, 2]", "c=3", [1, 2, {}]),
+        ("a, b, **options", "", b"[1, 2]", "c=3", "cannot set 'c'"),
         ("a, b: int, /", "", b"1", "b=2", [1, 2]),
         ("a, *more, b=0", UNPACK, b"[1, 2]", "b=3", "cannot set 'b'"),
         ("a, b", "", b"[1, 2, 3]", "b=3", "too many arguments"),
@@ -89,7 +103,10 @@ def test_a_form_of_unchecked_checkboxes_gives_the_defaults():
 @pytest.mark.parametrize("kind", ["", "application/json"])
 def test_a_post_without_body_or_query_gives_the_defaults(kind):
     check(returning_arguments("limit: int = 10", UNPACK).post(b"", kind), [10])
-    check(returning_arguments("limit: int = 10", UNPACK).post(b"", kind, "limt=5"), "is empty")
+    check(
+        returning_arguments("limit: int = 10", UNPACK).post(b"", kind, "limt=5"),
+        "it can set: limit",
+    )
     check(returning_arguments("limit: int = 10").post(b"", kind), "is empty")
     check(returning_arguments(THUMB, UNPACK).post(b"", kind), "no argument for 'picture'")
 
@@ -141,6 +158,12 @@ def test_a_url_encoded_form_is_bounded():
 def test_a_batch_of_bytes_gets_the_body():
     source = "class f:\n def batch(self, files: list[bytes]): return files"
     assert Served(source).post(b"12") == b"12"
+
+
+@pytest.mark.parametrize(("options", "start"), [("", "400"), ("unpack=False", "a")])
+def test_a_batch_allows_stray_fields_like_any_function(options, start):
+    source = f"class f:\n @task({options})\n def batch(self, texts): return texts"
+    assert Served(source).json("a", "token=1").startswith(start)
 
 
 def test_a_decorator_that_makes_the_bytes_still_gets_json():

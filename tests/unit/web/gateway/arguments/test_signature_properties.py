@@ -68,7 +68,7 @@ def answers_to_text(dice, served, given):
     """Send the arguments as both forms, as a query, and divided between a form and a query."""
     for cut in {0, dice.randint(0, len(given)), len(given)}:
         parts = parts_of(dice, given[:cut])
-        query = urlencode([*parts_of(dice, given[cut:]), ("other", "1")])
+        query = urlencode([*parts_of(dice, given[cut:]), ("_other", "1")])
         yield served.multipart(parts, query)
         if given:
             yield served.url_encoded(parts, query)
@@ -93,7 +93,7 @@ def test_arguments_that_fit_arrive_as_in_a_direct_call(seed):
     assert {*answers(dice, served, given)} == {served.function(**by_name(given))}
 
     values, direct = [one.value for one in parameters], served.function(**by_name(parameters))
-    assert (served.call(*values) if len(values) > 1 else served.call(values)) == direct
+    assert served.call(values) == direct
     cut = dice.randint(0, [*(one.kind for one in parameters), "bytes"].index("bytes"))
     assert served.json(values[:cut], urlencode(parts_of(dice, parameters[cut:]))) == direct
 
