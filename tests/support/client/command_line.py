@@ -15,7 +15,7 @@ COMMAND = [sys.executable, "-m", "balancer.client"]
 
 
 def run(
-    *arguments: str | os.PathLike[str], stdin: str = "", **variables: str
+    *arguments: str | os.PathLike[str], stdin: str = "", is_terminal: bool = False, **variables: str
 ) -> tuple[int, str, str]:
     """Return the exit status, the output and the errors of the command."""
     output, errors = (io.TextIOWrapper(io.BytesIO(), "utf-8", write_through=True) for _ in range(2))
@@ -27,6 +27,7 @@ def run(
         lines.seek(0)
         for name, stream in (("stdin", lines), ("stdout", output), ("stderr", errors)):
             patch.setattr(sys, name, stream)
+        patch.setattr(output, "isatty", lambda: is_terminal)
         for name, value in variables.items():
             patch.setenv(name, value)
         try:

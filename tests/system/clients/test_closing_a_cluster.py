@@ -58,7 +58,7 @@ def test_an_interrupted_call_does_not_delay_the_close(tmp_path, whole_log):
 @pytest.mark.parametrize("order", ["signal close", "close signal", "close close"])
 def test_a_close_hurries_no_stop(order, tmp_path, whole_log):
     with ThreadPoolExecutor() as threads, Cluster(LARGE, **OPTIONS) as cluster:
-        job = cluster.submit(str(tmp_path))
+        job = threads.submit(cluster.call, str(tmp_path))
         wait_until((tmp_path / "begun").exists)
         pid = cluster.status()["cluster"]["launcher_pid"]
         for step in order.split():

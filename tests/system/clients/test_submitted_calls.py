@@ -1,10 +1,11 @@
 """``submit`` on a real cluster: workers are killed for cancelled calls, and for no others."""
 
+import asyncio
 from contextlib import closing
 
 import pytest
 
-from balancer import Client, Cluster
+from balancer import AsyncClient, Client, Cluster
 from tests.support.cluster import command_here
 from tests.support.handlers import embedded_jobs as jobs
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
@@ -70,6 +71,36 @@ def test_cancelling_a_waiting_call_only_removes_it(cluster, requests):
     assert [running.result(PATIENCE_S), last.result(PATIENCE_S)] == ["running", "last"]
     assert requests.begun() == ["running", "last"]
     assert pids(cluster) == before
+
+
+@pytest.mark.parametrize("how", ["call", "stream"])
+def test_a_cancelled_task_withdraws_its_call_and_kills_no_worker(cluster, requests, how):
+    async def cancel_two():
+        async with AsyncClient(cluster.address, timeout=NEVER_S) as client:
+            running = asyncio.create_task(client.call(requests.held("running")))
+            await asyncio.to_thread(requests.wait_for, "running")
+            work = getattr(client, how)(requests.quick("waiting"))
+            waiting = asyncio.ensure_future(anext(work) if how == "stream" else work)
+            await asyncio.to_thread(wait_for_queue, cluster, 1)
+            running.cancel()
+            waiting.cancel()
+            await asyncio.to_thread(wait_until, lambda: not cluster.status()["totals"]["open"])
+            requests.release("running")
+            await client.call(requests.quick("last"))
+
+    before = pids(cluster)
+    asyncio.run(cancel_two())
+    assert requests.begun() == ["running", "last"]
+    assert pids(cluster) == before
+
+
+def test_a_callback_may_close_the_cluster(requests):
+    with start(workers=1) as cluster:
+        closed = []
+        call = cluster.submit(requests.held("last"))
+        call.add_done_callback(lambda _: closed.append(cluster.close()))
+        requests.release("last")
+        wait_until(lambda: closed)
 
 
 def test_results_come_while_the_rest_runs(cluster, requests):

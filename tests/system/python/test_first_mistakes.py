@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from balancer import AsyncClient, Cluster
-from balancer.errors import ClusterFailed, NoRoute, TooLarge, Unavailable
+from balancer.errors import ClusterFailed, NoRoute, TooLarge
 from tests.support.handlers.embedded_jobs import echo
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
@@ -86,18 +86,12 @@ def test_the_only_task_needs_no_name_but_refuses_a_wrong_one(cluster):
 
 
 def test_the_payload_may_be_a_keyword_argument(cluster):
-    assert cluster.call.echo(payload=1) == 1
+    assert cluster.call(payload=1) == 1
     assert list(cluster.map.echo(payloads=[1])) == [1]
 
 
 def test_a_named_call_of_an_async_client_is_a_coroutine_function():
     assert inspect.iscoroutinefunction(object.__new__(AsyncClient).call.echo)
-
-
-def test_an_empty_result_belongs_in_a_list(cluster):
-    with pytest.raises(Unavailable, match="return it in a list or a dict"):
-        cluster.call.echo("")
-    assert cluster.call.echo([""]) == [""]
 
 
 def test_a_large_payload_needs_a_higher_limit_at_the_cluster(cluster):

@@ -37,7 +37,7 @@ def _answered_by(client):
 
 
 def test_a_busy_worker_is_waited_for_while_other_requests_pass(gate):
-    options = ("-w", "2", "--sticky-wait", "forever", *LONG_TIMEOUTS)
+    options = ("-w", "2", *LONG_TIMEOUTS)
     with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
         numbers = [client.send({"until": gate.path}, key="ann"), client.send({}, key="ann")]

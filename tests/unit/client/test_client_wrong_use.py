@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import nullcontext
 
 import pytest
 
@@ -41,7 +42,8 @@ def test_a_call_with_a_function_as_for_a_pool_of_processes_says_so(address: str,
 
 @pytest.mark.parametrize("name", ["map", "stream"])
 def test_results_that_are_read_after_the_end_of_the_client_say_so(address: str, name: str) -> None:
-    with Client(address) as client:
+    unread = pytest.raises(RuntimeError, match="never read") if name == "map" else nullcontext()
+    with unread, Client(address) as client:
         results = getattr(client, name)([1])
     with pytest.raises(RuntimeError, match=r"read the results of map\(\) and stream\(\) before"):
         next(results)

@@ -74,15 +74,21 @@ ANSWERS: list[tuple[Any, str, str | None]] = [
 """What comes, how it is printed, and how with ``--json``."""
 
 
-def test_control_characters_in_answers_are_escaped() -> None:
+def test_control_characters_in_answers_are_escaped_at_a_terminal() -> None:
     with balancing(lambda asked: answered(ANSWERS[int(asked.payload)][0])) as up:
         plain = [text for _, text, _ in ANSWERS]
-        shown = run("--connect", up.address, *map(str, range(len(ANSWERS))))
+        shown = run("--connect", up.address, *map(str, range(len(ANSWERS))), is_terminal=True)
         note = "0 is sent as text; --json sends it as a JSON value\n"
         assert shown == (0, "\n".join([*plain, ""]), note)
         as_json = {number: text for number, (*_, text) in enumerate(ANSWERS) if text}
         shown = run("--connect", up.address, "--json", *map(str, as_json))
         assert shown == (0, "\n".join([*as_json.values(), ""]), "")
+
+
+def test_text_is_unchanged_in_a_pipe() -> None:
+    text = "name,count\r\n\x1b[31m\u202e"
+    with balancing(lambda _: answered(text)) as up:
+        assert run("--connect", up.address, "export") == (0, f"{text}\n", "")
 
 
 def test_json_requests_are_parsed() -> None:

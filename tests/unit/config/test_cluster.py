@@ -2,6 +2,7 @@
 
 import json
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from balancer.config.cluster import Config
 from balancer.config.cpus import usable_cpus
 from balancer.config.json_and_toml import from_json, to_json, to_toml
+from balancer.config.loading import from_options
 from balancer.config.pools import PoolConfig
 from balancer.core.default_limits import Limits
 from tests.unit.config.configuring import (
@@ -131,7 +133,23 @@ def test_a_wait_for_the_worker_of_a_key_beyond_the_deadline_is_refused() -> None
         "lower --sticky-wait, or set it to 'forever'"
     )
     assert configure(JOB, sticky_wait="50", deadline="50").limits.sticky_wait_s == 50.0
-    assert configure(JOB, deadline="10ms").limits.sticky_wait_s == 0.05
+    assert configure(JOB, sticky_wait="50ms", deadline="10ms").limits.sticky_wait_s == 0.05
+
+
+@pytest.mark.parametrize(
+    ("options", "waits_s"),
+    [
+        ({}, [None, 0.05]),
+        ({"sticky_wait": "forever"}, [None, None]),
+        ({"sticky_wait": 1}, [1, 1]),
+    ],
+)
+def test_a_session_waits_for_its_worker_unless_its_pool_has_a_range(options, waits_s) -> None:
+    pools = [{"handler": "m:fixed", "workers": 2}, {"handler": "m:ranged", "workers": "1..3"}]
+    config = from_json(to_json(from_options(pools, options)))
+    settings = config.pool_settings().values()
+    limits = [replace(config.limits, **dict(one.own_limits)) for one in settings]
+    assert [one.sticky_wait_s for one in limits] == waits_s
 
 
 def test_a_deadline_above_its_maximum_is_refused() -> None:

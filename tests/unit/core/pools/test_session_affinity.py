@@ -211,7 +211,7 @@ def test_after_a_failed_attempt_the_first_worker_that_is_free_will_do() -> None:
 
 
 def test_a_full_queue_refuses_nobody_whom_another_worker_can_serve() -> None:
-    story = Story("a", "b", queue_limit=0)
+    story = Story("a", "b", queue_limit=0, sticky_wait_s=0.05)
     story.at(1000.0, request(1, key="eve"))
     assert story.at(1000.0, request(2, key="eve")) == ["2 -> a (attempt 1)"]
     assert story.at(1000.0, request(3, key="eve")) == ["3 <- 503 queue_full"]
@@ -223,8 +223,17 @@ def test_a_full_queue_refuses_a_request_whose_sticky_wait_has_no_limit() -> None
     assert story.at(1000.0, request(2, key="eve")) == ["2 <- 503 queue_full"]
 
 
+@pytest.mark.parametrize("queue_limit", [0, 10])
+def test_a_pool_may_have_a_wait_of_its_own(queue_limit: int) -> None:
+    story = Story(pools={"own": ["a", "b"]})
+    settings = {"own": PoolSettings(own_limits=(("sticky_wait_s", 0.5),))}
+    story.at(1000.0, Reconfigured(Limits(queue_limit=queue_limit), ("own",), settings))
+    assert story.at(1000.0, request(1, key="eve")) == ["1 -> b (attempt 1)"]
+    assert story.at(1000.0, request(2, key="eve")) + story.at(1000.5) == ["2 -> a (attempt 1)"]
+
+
 def test_a_request_that_is_over_waits_no_more() -> None:
-    story = Story("a", "b")
+    story = Story("a", "b", sticky_wait_s=0.05)
     story.at(1000.0, request(1, key="eve"), request(2, "other", key="eve"), leaves("other"))
     assert story.at(1001.0) == []
 
