@@ -9,7 +9,7 @@ keys of its request.
 request                                       reply
 ============================================  =====================================================
 ``status``                                    ``cluster``, ``workers``, ``pools``, ``queue``, …
-``routes``                                    ``routes`` of all pools, even if the balancer is down
+``ping``                                      no fields; the launcher answers without the balancer
 ``stop``                                      ``drain_timeout_s``: how long the shutdown may take
 ``drain``, ``ready``, ``kill``: ``worker``    ``did``: a sentence that says what was done;
                                               ``changed``: false if there was nothing to do

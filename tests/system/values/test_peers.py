@@ -41,7 +41,7 @@ def output_of(*arguments):
 
 def check_calls(client):
     assert client.call.show(TYPED) == repr(TYPED)
-    assert repr(client.submit.echo(TYPED, once=True).result()) == repr(TYPED)
+    assert repr(client.submit(TYPED, route="echo", once=True).result()) == repr(TYPED)
     assert repr(list(client.map.echo(TYPED))) == repr(TYPED)
     assert repr(list(client.stream.each(TYPED))) == repr(TYPED)
     large = numpy.arange(300_000.0)
