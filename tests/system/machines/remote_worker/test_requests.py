@@ -47,4 +47,4 @@ def test_the_worker_may_have_another_clock(tmp_path):
     if not shutil.which("unshare") or subprocess.run([*prefix, "true"], check=False).returncode:
         pytest.skip("needs a time namespace")
     with linked(tmp_path, prefix=prefix) as (_, cluster):
-        assert 0 < cluster.client.call.remaining_s(0, timeout=PATIENCE_S) <= PATIENCE_S
+        assert 0 < cluster.client.call(0, route="remaining_s", timeout=PATIENCE_S) <= PATIENCE_S

@@ -27,11 +27,11 @@ def test_a_request_that_spins_in_c_code_costs_a_restart(tmp_path, options, timeo
         return (tmp_path / "begun").exists()
 
     with linked(tmp_path, *options) as (worker, cluster):
-        before = cluster.client.call.pid(0, try_timeout=PATIENCE_S)
+        before = cluster.client.call(0, route="pid", try_timeout=PATIENCE_S)
         wait_until(spins)  # on a busy machine, its time may be over before it begins
         worker.wait_for_log(" in spin\n")
         wait_for_links(cluster, 2)
-        assert cluster.client.call.pid(0, try_timeout=PATIENCE_S) != before
+        assert cluster.client.call(0, route="pid", try_timeout=PATIENCE_S) != before
         assert not is_alive(before)
 
 
@@ -44,7 +44,7 @@ def test_the_limit_of_a_task_holds_whatever_the_handler_does_with_signals(tmp_pa
 
 def test_a_long_job_may_use_the_timeout_that_its_call_names(tmp_path):
     with linked(tmp_path, "--deadline", "200ms") as (worker, cluster):
-        assert is_alive(cluster.client.call.sleep(1.8, timeout=PATIENCE_S))
+        assert is_alive(cluster.client.call(1.8, route="sleep", timeout=PATIENCE_S))
         assert "hangs" not in worker.log()
 
 
