@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Iterator
 from os import getpid
 from typing import Any
 
+from balancer.client.error_replies import USED_AFTER_CLOSE
 from balancer.client.map_plan import MapPlan
 from balancer.client.program_state import is_failing
 
@@ -21,13 +22,18 @@ class UnreadMaps:
     def __init__(self) -> None:
         self._inputs: dict[MapPlan, tuple[int, Iterator[Any] | AsyncIterator[Any]]] = {}
         """For each map: the pid of the process that has created it, and its payloads."""
+        self._reported: MapPlan | None = None
+        """The map for which ``check`` has raised. That has used up its first payload."""
 
     def add(self, plan: MapPlan, payloads: Iterator[Any] | AsyncIterator[Any]) -> None:
         self._inputs[plan] = getpid(), payloads
         for oldest in [*self._inputs][:-KEPT_MAX]:
-            self.discard(oldest)
+            self._inputs.pop(oldest, None)
 
-    def discard(self, plan: MapPlan) -> None:
+    def begin(self, plan: MapPlan) -> None:
+        """Record that the map is being read. Raise RuntimeError if it is too late for that."""
+        if plan is self._reported:
+            raise RuntimeError(USED_AFTER_CLOSE)
         self._inputs.pop(plan, None)
 
     def check(self) -> None:
@@ -38,8 +44,10 @@ class UnreadMaps:
         inputs, self._inputs = self._inputs, {}
         if not inputs or is_failing():
             return
-        if any(pid == getpid() and _has_payload(one) for pid, one in [*inputs.values()]):
-            raise RuntimeError(NEVER_READ)
+        for plan, (pid, payloads) in [*inputs.items()]:
+            if pid == getpid() and _has_payload(payloads):
+                self._reported = plan
+                raise RuntimeError(NEVER_READ)
 
 
 def _has_payload(payloads: Iterator[Any] | AsyncIterator[Any]) -> bool:

@@ -42,5 +42,5 @@ def test_a_refusal_by_the_function_uses_up_the_id(cluster: Cluster, route: str) 
 
 def test_refused_arguments_leave_the_id_of_a_stream(cluster: Cluster) -> None:
     with pytest.raises(errors.BadRequest):
-        list(cluster.stream.lanes({}, once=True, id="stream"))
-    assert [*cluster.stream.lanes({"amount": 5}, once=True, id="stream")] == [5]
+        list(cluster.stream({}, route="lanes", once=True, id="stream"))
+    assert [*cluster.stream({"amount": 5}, route="lanes", once=True, id="stream")] == [5]

@@ -8,7 +8,7 @@ import pytest
 
 from balancer import Cluster
 from balancer.control.runtime_directory import path_of
-from balancer.errors import ClusterFailed
+from balancer.errors import ClusterFailed, NoRoute
 from tests.support.handlers import embedded_jobs as jobs
 from tests.support.programs import program
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -18,7 +18,7 @@ def test_a_function_answers_and_the_cluster_can_be_steered() -> None:
     with Cluster(jobs.double, workers=1, try_timeout="20s") as cluster:
         assert cluster.call(21) == 42
         assert list(cluster.map(range(50))) == [2 * number for number in range(50)]
-        with pytest.raises(AttributeError, match=r"no function 'half' .* with @task"):
+        with pytest.raises(NoRoute, match=r"'half'.* double"):
             cluster.call.half(3)
         cluster.scale(2)
         wait_until(lambda: [one["state"] for one in cluster.status()["workers"]] == ["idle"] * 2)

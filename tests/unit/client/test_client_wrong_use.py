@@ -51,8 +51,10 @@ def test_results_that_are_read_after_the_end_of_the_client_say_so(address: str, 
 
 def test_reading_async_results_after_the_client_is_closed_raises_with_the_fix(address: str) -> None:
     async def read_too_late() -> None:
-        async with AsyncClient(address) as client:
-            results = client.map([1])
+        client = AsyncClient(address)
+        results = client.map([1])
+        with pytest.raises(RuntimeError, match="never read"):
+            await client.close()
         await anext(results)
 
     with pytest.raises(RuntimeError, match=r"read the results of map\(\) and stream\(\) before"):

@@ -35,7 +35,7 @@ def test_a_cancellation_is_sent_although_its_socket_is_retired_first():
         balancing(answer) as up,
         closing(Connection(up.address, 0.0)) as connection,
     ):
-        accepted = connection.submit(PackedRequest(b"\1", NEVER_S), None, 0.0)
+        accepted = connection.submit(PackedRequest(b"\1", NEVER_S, cancel_kills=True), None, 0.0)
         wait_until(lambda: connection.advance(0.0) or up.asked)
         connection.submit(PackedRequest(b"\2", NEVER_S), None, 0.0)
         connection.advance(0.0)

@@ -225,7 +225,7 @@ def test_a_full_queue_refuses_a_request_whose_sticky_wait_has_no_limit() -> None
 
 @pytest.mark.parametrize("queue_limit", [0, 10])
 def test_a_pool_may_have_a_wait_of_its_own(queue_limit: int) -> None:
-    story = Story(pools={"own": ["a", "b"]})
+    story = Story(pools={"own": "a b"})
     settings = {"own": PoolSettings(own_limits=(("sticky_wait_s", 0.5),))}
     story.at(1000.0, Reconfigured(Limits(queue_limit=queue_limit), ("own",), settings))
     assert story.at(1000.0, request(1, key="eve")) == ["1 -> b (attempt 1)"]
