@@ -78,10 +78,11 @@ def test_each_pool_has_its_own_choice_and_a_reload_changes_it(tmp_path):
         first = f'name = "first"\nroutes = ["first"]\non_empty = "{for_first}"'
         second = 'name = "the-second"\nroutes = ["second"]'
         pools = [f'[[pool]]\nhandler = "{JOBS}:echo"\n{own}\n' for own in (first, second)]
+        pools.append('[[pool]]\nhandler = "builtins:repr"\nroutes = ["first", "second"]\n')
         config.write_text(f'on_empty = "{for_all}"\n{"".join(pools)}')
 
-    def statuses():
-        return [http.post(path, None).status for path in ("/first", "/second")]
+    def results():
+        return [http.post(path, None).json for path in ("/first", "/second")]
 
     config, http = tmp_path / "cluster.toml", HttpClient(free_port())
     write("next_worker", "answer")
@@ -90,11 +91,12 @@ def test_each_pool_has_its_own_choice_and_a_reload_changes_it(tmp_path):
     assert 'routes = ["first"]\non_empty = "answer"\n' in printed
     with LaunchedCluster(*arguments) as cluster, Client(cluster.address) as client:
         cluster.wait_for_log(f":{http.port}/")
-        assert statuses() == [200, 503]
+        cluster.wait_for_workers(3)
+        assert results() == [None, "None"]
         assert [http.post("/first", value).body.strip() for value in (None, "")] == [b"null", b'""']
         write("answer", "next_worker")
         cluster.launcher.send_signal(signal.SIGHUP)
-        wait_until(lambda: statuses() == [503, 200])
+        wait_until(lambda: results() == ["None", None])
         assert client.call(b"", route="second") == b""
 
 

@@ -10,7 +10,6 @@ from balancer.core.pool_settings import PoolSettings
 from balancer.core.pools.all_pools import Pools
 from balancer.core.pools.functions import Functions
 from balancer.core.pools.routes import Routes
-from balancer.core.vocabulary import Batching
 from tests.support.core.story import Story, connects, dies, ready, request
 
 ONE_FRAME = PoolSettings(header=False)
@@ -169,6 +168,9 @@ def test_a_foreign_worker_gets_any_name_only_if_it_can_read_it(header, expected)
 
 def test_calls_that_arrive_together_each_go_to_their_own_function():
     settings = {name: PoolSettings(handler_name=name) for name in "fg"}
-    story = Story(pools={"f": "a", "g": "b"}, settings=settings, batching=Batching.WHOLE)
-    arrivals = RequestsArrived((request(1, route="f"), request(2, route="g")))
-    assert story.at(1000.0, arrivals) == ["1 -> a (attempt 1)", "2 -> b (attempt 1)"]
+    story = Story(pools={"f": "a", "g": "b"}, settings=settings)
+    story.at(1000.0, request(1, route="f"))
+    arrivals = RequestsArrived(
+        (request(2, route="f"), request(3, route="g"), request(4, route="h"))
+    )
+    assert story.at(1000.0, arrivals) == ["3 -> b (attempt 1)", "4 <- 404 no_route"]
