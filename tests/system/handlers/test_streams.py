@@ -152,22 +152,20 @@ def test_the_timeouts_begin_again_with_each_chunk(cluster: Cluster) -> None:
 
 
 def test_a_chunk_that_takes_too_long_ends_the_stream() -> None:
-    def end_of(stream: Any, **options: float) -> ClusterError:
+    def end_of(route: str, **options: float) -> ClusterError:
         """Return the error after the first chunk. On a busy machine that one may be late, too."""
 
         def attempt() -> ClusterError | None:
             assert cluster.call(2, route="double", try_timeout=PATIENCE_S) == 4  # a worker is ready
-            got, error = chunks_and_error(stream([0, NEVER_S], **options))
+            got, error = chunks_and_error(cluster.stream([0, NEVER_S], route=route, **options))
             return error if got == [0] else None
 
         return wait_until(attempt)
 
     with Cluster(Jobs, workers=1, ejection="off", drain_timeout=0.1) as cluster:
-        assert [one.why for one in end_of(cluster.stream.pause, try_timeout=0.2).tries] == [
-            "timeout"
-        ]
-        assert [one.why for one in end_of(cluster.stream.pause_briefly).tries] == ["timeout"]
-        assert isinstance(end_of(cluster.stream.pause, timeout=0.2), DeadlineExceeded)
+        assert [one.why for one in end_of("pause", try_timeout=0.2).tries] == ["timeout"]
+        assert [one.why for one in end_of("pause_briefly").tries] == ["timeout"]
+        assert isinstance(end_of("pause", timeout=0.2), DeadlineExceeded)
 
 
 def test_a_stream_that_is_refused_after_a_chunk_may_have_run() -> None:

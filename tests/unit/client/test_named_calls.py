@@ -80,9 +80,9 @@ def test_a_cluster_without_names_does_not_give_the_call_to_its_first_handler() -
 @pytest.mark.parametrize("method", ["call", "submit", "stream"])
 @pytest.mark.parametrize("keyword", ["key", "size"])
 def test_a_call_by_name_takes_no_keywords(method, keyword) -> None:
-    with Client(free_address(), timeout=0.1) as client:
-        with pytest.raises(TypeError, match=rf'{method}.half\(\) takes no .*function\("half"'):
-            getattr(client, method).half(8, **{keyword: "a"})
+    text = rf'{method}.half\(\) takes no .*function\("half"'
+    with Client(free_address(), timeout=0.1) as client, pytest.raises(TypeError, match=text):
+        getattr(client, method).half(8, **{keyword: "a"})
 
 
 def test_the_only_task_also_gets_requests_without_a_name() -> None:
