@@ -22,8 +22,8 @@ HARMFUL_RANGES = [
     Mutant(
         "grows late",
         "scaling.py",
-        "places = len(coming) *",
-        "places = 3 + len(coming) *",
+        "for request in self._waiting_for(pool):",
+        "for request in [*self._waiting_for(pool)][3:]:",
     ),
     Mutant(
         "grows one by one",
@@ -75,9 +75,9 @@ def test_a_harmful_range_is_found(mutant):
 HARMFUL_LIMITS = {
     Mutant(
         "suspects take all lanes",
-        "scheduling/suspects.py",
-        "\nSHARE = 4\n",
-        "\nSHARE = 1\n",
+        "requests/containment.py",
+        "return not at_risk or SHARE * at_risk < size",
+        "return True",
     ): fault_harm.lost_to_lanes,
     Mutant(
         "the search never gives way", "scheduling/own_process.py", "in halves]", "in halves[:0]]"
