@@ -49,6 +49,8 @@ STEPS_MAX = 200_000
 _SETTLES_IN_S = 20.0
 """The time from the last new fault to the first probe, and between probes. Frozen workers have
 thawed by then, hanging ones were killed, and restarts are done."""
+_DEFAULT_TIMES_S = 200.0
+"""So much longer does a world with the default deadline and limit need to settle."""
 
 
 @dataclass(slots=True, repr=False)
@@ -198,7 +200,9 @@ class Simulation:
         self._world.is_quiet = True
         self._launcher.calm_down()
         if Fault.DRAIN not in self._scenario.faults:
-            self._world.later(_SETTLES_IN_S, lambda: self._clients.probe(_SETTLES_IN_S))
+            is_slow = Fault.DEFAULT_TIMES in self._scenario.faults
+            settles_in_s = _SETTLES_IN_S + _DEFAULT_TIMES_S * is_slow
+            self._world.later(settles_in_s, lambda: self._clients.probe(_SETTLES_IN_S))
 
     def _next_wake(self) -> float | None:
         """Return when the loop next has something to do, or None if never. A time that falls into a

@@ -95,10 +95,10 @@ HARMFUL_LIMITS = {
         "pass ",
     ): fault_harm.lost_to_failing_worker,
     Mutant(
-        "neighbours of a blocked loop are blamed",
-        "outcomes/lane_failover.py",
-        "request.runs.was_shared = is_shared",
-        "request.runs.was_shared = False",
+        "neighbours wait on after the kill",
+        "outcomes/failover.py",
+        "if worker.lane else [*runs]",
+        "if worker.lane else []",
     ): fault_harm.lost_to_block,
     Mutant(
         "unlucky calls stay alone", "scheduling/suspects.py", "bool(is_likely)", "True"

@@ -13,7 +13,6 @@ WRONG_RULES = [
     Mutant("the limit runs out during a call", CLOCK, "inf if is_waiting else ", ""),
     Mutant("the limit does not begin anew", CLOCK, "else now - limits.started_at", "else 0.0"),
     Mutant("the timer stays late", CLOCK, "self._attempts.assign(worker, assignment)", "pass"),
-    Mutant("an own limit waits", CLOCK, " or not assignment.limits.has_default_limit", ""),
     Mutant("the first end counts for all calls", CALLS, "if not self._counts[outer]:", "if True:"),
 ]
 

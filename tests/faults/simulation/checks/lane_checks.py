@@ -24,6 +24,7 @@ from balancer.core.actions import (
 )
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.pools.worker_states import State
+from balancer.core.requests.wait_log import WaitCause
 from balancer.core.vocabulary import AttemptFailure, Reason, RequestId, WorkerId
 from tests.faults.simulation.checks.checkers import Checkers, Rest
 from tests.faults.simulation.checks.run_checks import ONE_RUN, WAIT_FOR_NO_RUN
@@ -33,6 +34,9 @@ from tests.faults.simulation.records.sessions import own_order
 from tests.faults.simulation.worlds.scenario import Fault, Scenario, number_of
 from tests.faults.simulation.worlds.streaming import StreamChecks
 from tests.faults.simulation.worlds.tasks import process_of, replies_in
+
+_RUN_ENDING = WaitCause.RUN_ENDING.name
+"""Only a name, because a core with a planted bug has its own copy of the causes."""
 
 
 class LaneCheckers(StreamChecks):
@@ -403,6 +407,15 @@ def _is_one_empty(workers: list[Worker], request: OpenRequest) -> bool:
     runs = workers[0].runs.values()
     may_be_out = any(run.is_streaming or run.cancelled_at < NEVER for run in runs)
     return all(run.is_late for run in runs) and len(runs) < workers[0].lanes and not may_be_out
+
+
+def check_awaited_runs(model: LaneModel, core: Dispatcher) -> None:
+    """Check that no request still waits for a run that has ended. The model cannot demand its next
+    attempt, because it does not know how long a request that has hung must let others go first."""
+    for request in core.requests():
+        is_held = request.wait_cause is not None and request.wait_cause.name == _RUN_ENDING
+        if is_held and model.open_requests[request.id].awaits_end_of is None:
+            raise Violation("P4 failover", f"{request.id} waits for a run that has ended")
 
 
 def check_core_at_rest(model: LaneModel, core: Dispatcher, scenario: Scenario) -> None:

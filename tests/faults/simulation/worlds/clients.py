@@ -48,6 +48,7 @@ class Clients:
     def start(self) -> None:
         world, track, period_s = self._world, self._track, self._scenario.period_s
         world.faults[Fault.DEFAULT_DEADLINE] += self._scenario.limits.has_default_deadline
+        world.faults[Fault.DEFAULT_TIMES] += Fault.DEFAULT_TIMES in self._scenario.faults
         for _ in track.repeat(1, _BURSTS_MAX):
             delay_s = track.duration_s(0.0, period_s)
             client, size = track.choice(self._names), track.choice(self._scenario.bursts)

@@ -8,7 +8,11 @@ from balancer.core.actions import Cancel
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import ChunkArrived, Event, WorkerConnected, WorkerReady
 from balancer.core.vocabulary import CHUNK_STATUS, Batching, WorkerId
-from tests.faults.simulation.checks.lane_checks import LaneCheckers, check_core_at_rest
+from tests.faults.simulation.checks.lane_checks import (
+    LaneCheckers,
+    check_awaited_runs,
+    check_core_at_rest,
+)
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.tape import Tape, Track
 from tests.faults.simulation.worlds.cancelling import plan_cancellations
@@ -118,6 +122,7 @@ class LaneSimulation(StreamingSimulation):
     def _step(self, event: Event | None) -> None:
         steps = len(self.result.trace)
         super()._step(self._completed(event))
+        check_awaited_runs(self._checkers.lane_model, self._dispatcher)
         for _, told, actions in self.result.trace[steps:]:
             for action in actions:
                 if isinstance(action, Cancel):

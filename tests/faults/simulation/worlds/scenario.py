@@ -90,6 +90,7 @@ class Fault(StrEnum):
     LOST_HOST = "lost host"
     EXCLUSIVE = "exclusive"
     DEFAULT_DEADLINE = "default deadline"
+    DEFAULT_TIMES = "default deadline and limit"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -150,6 +151,7 @@ LATER_FAULTS = {
     Fault.LOST_HOST: 0.12,
     Fault.EXCLUSIVE: 0.15,
     Fault.DEFAULT_DEADLINE: 0.15,
+    Fault.DEFAULT_TIMES: 0.06,
 }
 """The probabilities of the faults that have their own random generator. Drawing them changes no
 other draw, so a seed without them keeps its world."""
@@ -195,10 +197,13 @@ def draw(track: Track) -> Scenario:
 def with_later_faults(scenario: Scenario, tape: Tape) -> Scenario:
     track = tape.track("later", is_apart=True)
     later = {fault for fault, rate in LATER_FAULTS.items() if track.chance(rate)}
-    if scenario.is_lasting:  # an exclusive request ends if a worker hangs that cannot be killed
-        later -= {Fault.EXCLUSIVE}
+    if scenario.is_lasting:  # workers that hang for ever would cost such requests their answers
+        later -= {Fault.EXCLUSIVE, Fault.DEFAULT_TIMES}
     is_default = Fault.DEFAULT_DEADLINE in later
     limits = with_default_deadline(scenario.limits) if is_default else scenario.limits
+    if Fault.DEFAULT_TIMES in later:
+        times = {"deadline_s": 100.0, "try_timeout_s": 30.0, "has_default_limit": True}
+        limits = with_default_deadline(replace(limits, **times))
     return replace(scenario, faults=scenario.faults | later, limits=limits)
 
 

@@ -25,7 +25,7 @@ from tests.faults.simulation.worlds.world import START_AT, World
 
 _GRID_S = 0.05
 _DEFAULT_S = Limits().try_timeout_s
-_MODEL = Limits(try_timeout_s=40.0, deadline_s=1000.0, deadline_max_s=1000.0)
+_MODEL = Limits(try_timeout_s=100.0, deadline_s=1000.0, deadline_max_s=1000.0)
 _VIEWS_MAX = 3
 _CALLS_MAX = 3
 _ANSWER = WorkerReply(Outcome.ANSWER, 200, b"\x01")
@@ -173,7 +173,7 @@ class ViewSimulation:
     # --- its calls --------------------------------------------------------------------------------
 
     def _call(self, view: _View) -> None:
-        end, takes_s = self._track.choice(list(CallEnd)), self._track.duration_s(_GRID_S, 25.0)
+        end, takes_s = self._track.choice(list(CallEnd)), self._track.duration_s(_GRID_S, 75.0)
         self._sent += 1
         number = RequestId(self._sent)
         self._calls[number] = view, end, takes_s
