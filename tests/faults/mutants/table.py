@@ -6,9 +6,9 @@ from tests.faults.mutants.table_of_batches import BATCHES
 from tests.faults.mutants.table_of_failing_workers import FAILING_WORKERS
 from tests.faults.mutants.table_of_hedges import HEDGES
 from tests.faults.mutants.table_of_lanes import LANES
+from tests.faults.mutants.table_of_limits import LIMITS
 from tests.faults.mutants.table_of_overflow import OVERFLOW
 from tests.faults.mutants.table_of_overload import OVERLOAD
-from tests.faults.mutants.table_of_overtime import OVERTIME
 from tests.faults.mutants.table_of_ranges import RANGES
 from tests.faults.mutants.table_of_requests import REQUESTS
 from tests.faults.mutants.table_of_scheduling import SCHEDULING
@@ -30,7 +30,7 @@ class Mutant:
     needs_ranges: bool = False
 
 
-_TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOW)
+_TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, LIMITS, SESSIONS, HEDGES, OVERFLOW)
 MUTANTS = tuple(
     Mutant(name, file, old, new, needs_lanes=table is LANES, needs_ranges=table is RANGES)
     for table in (*_TABLES, OVERLOAD, FAILING_WORKERS, SLOW_REQUESTS, LANES, RANGES)

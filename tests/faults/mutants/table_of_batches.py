@@ -26,8 +26,13 @@ BATCHES: dict[str, Slips] = {
             "",
         ),
         "requests with different try_timeouts share a batch": (
-            "            or (other.arrival.try_timeout_s or usual_s) != try_timeout_s\n",
+            "            or own_try_timeout_s(other.arrival, limits) != own_s\n",
             "",
+        ),
+        "a batch compares the try_timeouts as given, not those that count": (
+            "own_try_timeout_s(other.arrival, limits) != own_s",
+            "(other.arrival.try_timeout_s or limits.try_timeout_s)"
+            " != (first.arrival.try_timeout_s or limits.try_timeout_s)",
         ),
         "a request with no time left joins a batch": (
             "            or other.is_too_late_to_try(now, limits)\n",
@@ -115,7 +120,7 @@ BATCHES: dict[str, Slips] = {
         ),
         "a request joins a batch again after its batch's worker died": (
             "placement.must_run_alone or request.history.may_have_run",
-            "placement.must_run_alone or request.history.strikes > 0",
+            "placement.must_run_alone or request.suspicion.strikes > 0",
         ),
     },
     "outcomes/workers.py": {
@@ -124,12 +129,12 @@ BATCHES: dict[str, Slips] = {
             "        requests = assignment.requests[:1] if assignment is not None else ()\n",
         ),
         "only the first request of a failed batch fails over": (
-            "self._requests.open_of(assignment):\n            if worker.id in",
-            "self._requests.open_of(assignment)[:1]:\n            if worker.id in",
+            "self._requests.tried_by(worker.id, assignment):",
+            "self._requests.tried_by(worker.id, assignment)[:1]:",
         ),
         "the requests of a failed batch fail over in reverse order": (
-            "self._requests.open_of(assignment):\n            if worker.id in",
-            "self._requests.open_of(assignment)[::-1]:\n            if worker.id in",
+            "self._requests.tried_by(worker.id, assignment):",
+            "self._requests.tried_by(worker.id, assignment)[::-1]:",
         ),
         "a second WorkerReady changes how a worker takes batches": (
             "        if worker is None or worker.state is not State.CONNECTING:\n"

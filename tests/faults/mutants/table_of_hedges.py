@@ -57,8 +57,8 @@ HEDGES: dict[str, Slips] = {
     },
     "requests/failed_attempts.py": {
         "the hedge is forgotten when the first attempt fails": (
-            "    runs.end_current()\n",
-            "    runs.other_attempt = None\n    runs.end_current()\n",
+            "    request.runs.end_current()\n",
+            "    request.runs.other_attempt = None\n    request.runs.end_current()\n",
         ),
     },
     "requests/request_parts.py": {

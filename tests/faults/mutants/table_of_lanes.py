@@ -19,18 +19,8 @@ LANES: dict[str, Slips] = {
             "if not worker.is_lane and worker.slot in pool.workers and",
         ),
     },
-    "pools/pool.py": {
-        "lanes: one late lane has its process replaced": (
-            "self.load == self.lanes.limit or",
-            "self.load > 0 or",
-        ),
-    },
     "pools/all_pools.py": {
         "lanes: two lanes get the same number": ("len(lanes.running) + 1)", "1)"),
-        "lanes: a process stays out of rotation after its stuck thread ends": (
-            "                lanes.is_stuck &= lanes.kept is not None\n",
-            "                pass\n",
-        ),
         "lanes: a retired process is released with its first reply": (
             "is State.DRAINING and not lanes.running:",
             "is State.DRAINING:",
@@ -101,21 +91,38 @@ LANES: dict[str, Slips] = {
             "holder.id.lane in loss.undelivered_lanes",
             "loss.undelivered_lanes",
         ),
-        "lanes: a shared death after the timeout is a strike": (
-            "worker.state is State.DOWN and worker.process.load > 1",
-            "False",
-        ),
         "lanes: free lanes outlive their process": (
             "                self._core.pools.move(lane, Signal.LOST)\n",
             "",
         ),
         "lanes: a cancelled task has no time to end": (
-            "0.0 if order.is_blocked else limits.hang_kill_after_s",
+            "0.0 if order.is_blocked else limits.cancel_grace_s",
             "0.0",
         ),
         "lanes: a process is replaced again and again": (
             "DRAINING or worker.is_replaced:",
             "DRAINING or assignment.is_replaced:",
+        ),
+        "lanes: a request goes on before its cancelled lane has ended": (
+            "AttemptFailure.TIMEOUT, now, is_ending=True)\n",
+            "AttemptFailure.TIMEOUT, now, is_ending=True)\n"
+            "        self._failover.on_run_ended(lane.id, now)\n",
+        ),
+        "lanes: a request goes on before the killed process of its lane has ended": (
+            "if not (is_killed or worker.is_lane):",
+            "if not worker.is_lane and not (is_killed and assignment is not None):",
+        ),
+        "lanes: a request waits on although the process of its cancelled lane has died": (
+            "if not (is_killed or worker.is_lane):",
+            "if False:",
+        ),
+        "lanes: a process is replaced each second": (
+            "            assignment.is_replaced = True\n",
+            "",
+        ),
+        "lanes: a retired process is replaced": (
+            "worker.state is State.DRAINING or worker.is_replaced",
+            "worker.is_replaced",
         ),
     },
     "outcomes/lane_faults.py": {
@@ -128,15 +135,6 @@ LANES: dict[str, Slips] = {
             "        self._core.pools.update_room(worker)\n",
             "",
         ),
-        "lanes: the request that blocks the loop fails over, too": (
-            "lane is not lanes.blocker and ",
-            "",
-        ),
-        "lanes: all requests fail over if the blocking one is unknown": (
-            "worker.at_work() if lanes.blocker is not None else ():",
-            "worker.at_work():",
-        ),
-        "lanes: a request marked once leaves a blocked loop": ("may_run_twice and req", "req"),
         "lanes: a stuck thread's process is killed while other requests run": (
             "elif any(now < event.streams_end_at or not one.may_never_end for one in others):",
             "elif False:",
@@ -153,16 +151,21 @@ LANES: dict[str, Slips] = {
             "self._workers.replace(lane)",
             "pass",
         ),
-    },
-    "outcomes/lane_failover.py": {
-        "lanes: a second run goes to the process of the first": (
-            "request.placement.excluded |= {lane.slot}",
+        "lanes: a request goes on when its thread ignores the cancellation": (
+            "            self._workers.replace(lane)\n",
+            "            self._workers.replace(lane)\n"
+            "            self._failover.on_run_ended(lane.id, now)\n",
+        ),
+        "lanes: a request waits for a thread that nobody can end": (
+            "self._failover.on_run_ended(lane.id, now, is_certain=False)",
             "pass",
         ),
         "lanes: an exclusive request runs beside its cancelled thread": (
-            "request.placement.is_final = True",
-            "pass",
+            ", is_certain=False)",
+            ")",
         ),
+    },
+    "outcomes/lane_failover.py": {
         "lanes: a shared death is a strike": ("was_shared = is_shared", "was_shared = False"),
         "lanes: a death alone is no strike": ("len(lanes.running) > 1 and", "True and"),
         "lanes: a timeout behind a blocked loop is a strike": (
@@ -191,6 +194,10 @@ LANES: dict[str, Slips] = {
         "lanes: a cancelled lane gets no next request when it is free": (
             "        self._serve_next(lane.process, now)\n",
             "",
+        ),
+        "lanes: a request waits on after its cancelled lane has replied": (
+            "        self._failover.on_run_ended(lane.id, now)\n        self._serve_next",
+            "        self._serve_next",
         ),
     },
     "health/failing_workers.py": {
@@ -223,12 +230,24 @@ LANES: dict[str, Slips] = {
             "if worker.state is State.CANCELLED:",
             "if False:",
         ),
+        "lanes: a stream unwinds when it is killed while it closes": (
+            "assignment.is_abandoned = True",
+            "pass",
+        ),
     },
     "outcomes/timeouts.py": {
         "lanes: a blocked process is killed at once": (
             "if any(assignment is None or not assignment.limits.may_be_silent for assignment "
             "in timed):",
             "if False:",
+        ),
+        "lanes: a lane is cancelled at the deadline": (
+            "if due_at < (ends_at := limit_at(assignment.limits)):",
+            "if due_at < (ends_at := limit_at(assignment.limits)) and not worker.is_lane:",
+        ),
+        "lanes: a lane is cancelled after its limit": (
+            "(ends_at := limit_at(assignment.limits))",
+            "(ends_at := limit_at(assignment.limits) + worker.is_lane)",
         ),
     },
     "requests/suspicion.py": {
@@ -247,6 +266,12 @@ LANES: dict[str, Slips] = {
         "lanes: two deaths do not give a request a process of its own": (
             "now < wait.ends_at or bool",
             "bool",
+        ),
+    },
+    "outcomes/failover.py": {
+        "lanes: the end of one cancelled lane counts for all": (
+            "[worker.lane] if worker.lane else [*runs]",
+            "[*runs]",
         ),
     },
 }

@@ -92,8 +92,8 @@ SCHEDULING: dict[str, Slips] = {
     },
     "time_limits.py": {
         "an attempt may outlast its request's deadline": (
-            "limit_at if limit_at < deadline else deadline",
-            "limit_at",
+            "at if at < attempt.deadline else attempt.deadline",
+            "at",
         ),
     },
     "scheduling/suspects.py": {

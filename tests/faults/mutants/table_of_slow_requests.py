@@ -1,4 +1,4 @@
-"""Planted bugs in the handling of exclusive requests, and of slow workers that are kept."""
+"""Planted bugs in the handling of exclusive requests."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
@@ -9,30 +9,26 @@ SLOW_REQUESTS: dict[str, Slips] = {
             "arrival.once)",
         ),
     },
-    "requests/failed_attempts.py": {
+    "outcomes/failover.py": {
         "slow: an exclusive request fails over from a silent host": (
-            "if is_silent and request.arrival.exclusive and",
-            "if False and request.arrival.exclusive and",
+            "may_still_run = is_cut_off or ",
+            "may_still_run = ",
         ),
         "slow: an exclusive request does not fail over after a death": (
-            "if is_silent and request.arrival.exclusive and",
-            "if request.arrival.exclusive and",
+            "is_cut_off = is_silent and ",
+            "is_cut_off = ",
         ),
-    },
-    "outcomes/workers.py": {
-        "slow: a kept worker must answer its first ping early": (
-            "worker.pool.limits.first_ping_timeout_s",
-            "worker.pool.limits.reclaim_after_s",
+        "slow: an exclusive request does not fail over after a kill": (
+            "TIMEOUT and not is_ending)",
+            "TIMEOUT)",
         ),
-    },
-    "time_limits.py": {
-        "slow: an exclusive request moves on at try_timeout": (
-            "            self.is_exclusive\n",
-            "            False\n",
+        "slow: an exclusive request leaves a worker that cannot be killed": (
+            "TIMEOUT and not is_ending)",
+            "TIMEOUT and False)",
         ),
-        "slow: a worker that is kept is replaced": (
-            "limit_at = attempt.started_at + _app_time_s(attempt)",
-            "pass",
+        "slow: an exclusive request goes on after a kill that is not confirmed": (
+            "exclusive and not is_certain",
+            "exclusive and False",
         ),
     },
 }
