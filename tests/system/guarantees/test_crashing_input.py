@@ -159,7 +159,7 @@ def test_the_caller_learns_the_cause_and_only_the_trace_has_the_line(site, end):
         return any(worker.get("died") == site.deaths for worker in workers)
 
     wait_until(shows_death, what="the death on the dashboard")
-    # Only a worker's own page on the dashboard has its stack.
+    # The dashboard's events and a worker's own page show the stack of a worker that was killed.
     pages = [site.dashboard.get(path).text for path in ("/status.json", "/metrics", "/readyz")]
     streams = [stream for proxy in site.proxies for stream in proxy.streams]
     assert any(b"CURVE" in stream for stream in streams) == bool(site.proxies)
