@@ -14,7 +14,7 @@ from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, wait_for_links
 from tests.support.waiting import wait_until
 
-HANDLER = "tests.system.concurrency.locking_jobs:Jobs"
+HANDLER = "tests.support.handlers.locking_jobs:Jobs"
 LOCAL = f'handler = "{HANDLER}"\nworkers = 1\n'
 
 
