@@ -8,6 +8,7 @@ from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.worlds import worlds
 from tests.faults.simulation.worlds.item_cluster import Harm
 from tests.faults.simulation.worlds.items import Meanwhile, play_items
+from tests.faults.simulation.worlds.world import End
 
 CLOCK, WAITS = "scheduling/item_clock.py", "scheduling/wait_timers.py"
 WRONG_RULES = [
@@ -33,7 +34,7 @@ WRONG_RULES = [
 def test_each_healthy_item_is_answered_and_every_fault_occurs():
     results = [play_items(seed) for seed in range(200)]
     assert {seed: str(one.error) for seed, one in enumerate(results) if one.error} == {}
-    assert {fault for one in results for fault in one.faults} == {*Harm, *Meanwhile}
+    assert {fault for one in results for fault in one.faults} == {*Harm, *Meanwhile, *End}
 
 
 def test_the_campaign_draws_items():

@@ -3,6 +3,7 @@
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import replace
+from enum import StrEnum
 from heapq import heappop, heappush
 
 from balancer.core.events import Event, WorkerLost
@@ -10,6 +11,13 @@ from balancer.core.vocabulary import RequestId
 from tests.faults.simulation.tape import Tape, Track
 
 START_AT = 1_000.0
+
+
+class End(StrEnum):
+    """How a process can end, other than by a kill from outside."""
+
+    CRASH = "ended by itself"
+    OVER_MEMORY = "over memory"
 
 
 class World:
@@ -41,7 +49,7 @@ class World:
         if not self._ends.chance(self._share_of_crashes):
             return loss
         is_over_memory = self._ends.chance(0.2)
-        self.faults["over memory" if is_over_memory else "ended by itself"] += 1
+        self.faults[End.OVER_MEMORY if is_over_memory else End.CRASH] += 1
         return replace(loss, is_crash=not is_over_memory, is_over_memory=is_over_memory)
 
     def later(self, delay_s: float, happening: Callable[[], None]) -> None:
