@@ -11,6 +11,7 @@ from balancer.core.core_state import CoreState
 from balancer.core.pools.hedge_rules import HedgeRules
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Pool, Worker
+from balancer.core.requests.containment import avoids
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
@@ -83,7 +84,8 @@ class Hedging:
             return False
         preferred = other_hosts_first(by_preference(pool), request)
         untried = (one for one in preferred if one.slot not in request.placement.excluded)
-        idle = next((one for one in untried if one is not slow.process), None)
+        wanted = (one for one in untried if not avoids(request, one))
+        idle = next((one for one in wanted if one is not slow.process), None)
         if idle is None or not rules.spend():
             return False
         self._attempts.hedge(request, slow, idle, now)
