@@ -12,6 +12,8 @@ IN_THE_QUEUE = "in the queue"
 STARTING_OR_DOWN = "starting or down"
 """In a 504 (timeout), either phrase means that the request spent its time waiting for a worker. A
 client then advises a kind of timeout that begins only when a worker starts on the request."""
+SENT_ONCE = "the request has the option 'once', so it was not sent to another worker"
+"""For a web application, the HTTP gateway puts the rule of the request's method in its place."""
 DRAIN_TIMEOUT = "drain_timeout"
 """If a stopping cluster refuses a request with this word in the error, the error has advice about
 the option ``drain_timeout``, which the HTTP gateway passes on."""

@@ -166,3 +166,11 @@ def test_the_caller_learns_the_cause_and_only_the_trace_has_the_line(site, end):
     on_network = [stream.decode("latin-1") for stream in streams]
     for text in answer.text, str(answer.headers), *pages, *on_network:
         assert not [word for word in (FILE, "read_null", "fill_memory") if word in text]
+
+
+def test_the_caller_learns_the_cause_from_workers_that_are_not_replaced(tmp_path):
+    with pool(tmp_path, "local", 4, "--no-restart", "--strikes", "9") as site:
+        reply = site.client.reply(site.client.send({"end": "signal"}))
+    assert (reply.status, len(reply.tried)) == (503, 4)
+    assert reply.fields["error"].count("had the request") == 1
+    assert "they had the request (killed by SIGSEGV)" in reply.fields["error"]

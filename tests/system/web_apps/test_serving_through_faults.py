@@ -74,6 +74,7 @@ def test_any_other_request_runs_at_most_once(server, file, method):
     answer = server.request(method, f"/dies-once?{file}")
     assert (answer.status, answer.json["may_have_run"]) == (503, True)
     assert f"a {method} runs at most once" in answer.json["error"]
+    assert "died while it had the request (" in answer.json["error"]
     assert lines(file) == ["run"]
 
 
