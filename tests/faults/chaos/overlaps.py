@@ -24,8 +24,7 @@ CHECK = "C16 no overlap"
 RESTART = "sent again after a restart of the balancer"
 RECONNECTION = "sent again after a lost connection"
 NO_SUPERVISOR = "a worker without a supervisor"
-FROZEN = "a frozen worker"
-EXCUSES = (RESTART, RECONNECTION, FROZEN, NO_SUPERVISOR)
+EXCUSES = (RESTART, RECONNECTION, NO_SUPERVISOR)
 
 _RESTARTS = {"kill-balancer", "kill-launcher", "drain"}
 _FLOCK = struct.Struct("hhqqi4x")
@@ -109,17 +108,9 @@ def _pid_of(run: Run) -> int:
 def _excuse(history: History, faults: Faults, earlier: Run, later: Run) -> str | None:
     """Return why the cluster could not prevent the overlap, or None if it could."""
     operation = history.operations[earlier.op]
+    # A slow worker that nobody can kill may also begin its run after the next worker has.
     if earlier.is_by_hand or later.is_by_hand:
         return NO_SUPERVISOR
-    # A frozen worker loses its connection, and its request goes on before the launcher has killed
-    # it. If it wakes in between, it goes on with its run, or only then begins it.
-    if any(
-        freeze.pid in (_pid_of(earlier), _pid_of(later))
-        and operation.invoked_at < freeze.ended_at
-        and freeze.began_at < later.started_at
-        for freeze in history.freezes
-    ):
-        return FROZEN
     if operation.once or operation.shell in ("req", "dealer"):
         return None  # its client sends it only once
     so_far = Outcome(operation.op, later.started_at, None)

@@ -9,7 +9,6 @@ import pytest
 
 from tests.faults.chaos.history_builder import START, HistoryBuilder
 from tests.faults.chaos.overlaps import (
-    FROZEN,
     NO_SUPERVISOR,
     RECONNECTION,
     RESTART,
@@ -85,14 +84,10 @@ def test_only_a_fault_that_makes_the_client_send_again_excuses(
     assert excuses(history) == [excuse]
 
 
-@pytest.mark.parametrize(
-    ("pid", "begin", "end", "excuse"),
-    [(7, 0.2, 0.9, FROZEN), (9, 0.2, 0.9, None), (7, 0.55, 0.9, None), (7, -2.0, -1.0, None)],
-)
-def test_only_a_freeze_of_its_own_worker_excuses(pid, begin, end, excuse) -> None:
+def test_a_frozen_worker_is_no_excuse() -> None:
     history = two_runs()
-    history.froze(pid, begin, end)
-    assert excuses(history) == [excuse]
+    history.froze(7, 0.2, 0.9)
+    assert excuses(history) == [None]
 
 
 def test_a_worker_without_a_supervisor_is_an_excuse() -> None:
