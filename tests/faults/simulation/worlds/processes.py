@@ -6,7 +6,7 @@ from functools import partial
 from balancer.core.actions import Forward, ForwardBatch
 from balancer.core.events import ReplyArrived
 from balancer.core.vocabulary import Batching, Outcome, RequestId, WorkerId, WorkerReply
-from tests.faults.simulation.records.records import Violation
+from tests.faults.simulation.records.records import NEVER, Violation
 from tests.faults.simulation.worlds.batch_work import BatchWork
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault, Scenario
 from tests.faults.simulation.worlds.tasks import Reply, Task, forwards_of, value_of
@@ -186,6 +186,8 @@ class Process:
         soon_s, expires_in_s = track.steps_s(0, 2), task.expires_at - world.now
         if Fault.OVERLOAD in self._scenario.faults and not world.is_quiet:
             soon_s += _OVERLOAD_JOB_S
+        if task.expires_at == NEVER:  # the order to close a stream
+            expires_in_s = self._scenario.limits.try_timeout_s
         match behaviour:
             case Behaviour.NEAR_TIMEOUT:
                 return max(0.0, expires_in_s + track.choice((0, -1, 1)) * track.steps_s(1, 1))
