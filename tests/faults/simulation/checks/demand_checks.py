@@ -58,7 +58,9 @@ def check_growing(model: CoreModel) -> None:
     for pool in model.worker_table.spares.ranges if model.queued else ():
         free = model.worker_table.spares.free(pool)
         waiting = [*_certainly_waiting(model, pool, free)] if free else []
-        if _count_waiters(waiting) > model.worker_table.count_coming(pool):
+        table = model.worker_table
+        has_places = all(table.count_coming(pool, one.excluded_slots) for one in waiting)
+        if not has_places or _count_waiters(waiting) > table.count_coming(pool):
             raise Violation("grows", f"{waiting} wait, and {free} are free")
 
 

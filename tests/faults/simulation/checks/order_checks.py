@@ -12,6 +12,7 @@ from tests.faults.simulation.records.records import (
     AT_ONCE,
     PROBATION_FROM,
     TINY_S,
+    Availability,
     OpenRequest,
     State,
     Violation,
@@ -64,7 +65,9 @@ def is_preferred(model: CoreModel, request: OpenRequest, other: Worker, chosen: 
         is_just_back = (
             bool(model.worker_table.replies) and other.id in model.worker_table.readmitted
         )
-        return chosen.host in request.lost_hosts and not is_just_back
+        # A request that was kept from idle workers goes to the first of them that is served.
+        was_held = request in model.waiting[Availability.HELD]
+        return chosen.host in request.lost_hosts and not (is_just_back or was_held)
     if max(other.errors, chosen.errors) >= PROBATION_FROM:
         return False  # see ``failing_worker_checks``
     match model.policy_of(chosen.pool):

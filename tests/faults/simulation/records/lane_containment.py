@@ -96,7 +96,7 @@ class Containment:
         at_risk = size = 0
         for slot in self._served(chosen.pool) if request.is_harmful else ():
             worker = self._model.owner(slot)
-            is_away = self._model.is_ours(slot) and _is_out(worker)
+            is_away = self._is_expected(slot) and _is_out(worker)
             runs = worker.runs.values() if worker is not None else ()
             has_suspect = any(run.is_harmful and not _is_given_up(worker, run, now) for run in runs)
             if slot != chosen.id.slot and not self._may_be_broken(slot):
@@ -108,15 +108,21 @@ class Containment:
         """Whether the pool may be unable to spare this process for the request."""
         at_risk = size = 0
         for slot in self._served(chosen.pool) if request.may_be_harmful else ():
-            worker, is_ours = self._model.owner(slot), self._model.is_ours(slot)
+            worker, is_expected = self._model.owner(slot), self._is_expected(slot)
             runs = worker.runs.values() if worker is not None else ()
             may_be_out = _is_out(worker) or any(_may_take_out(worker, run, now) for run in runs)
             if slot != chosen.id.slot:
-                at_risk += (is_ours and may_be_out) or any(run.may_be_harmful for run in runs)
+                at_risk += (is_expected and may_be_out) or any(run.may_be_harmful for run in runs)
             is_paused = worker is not None and (worker.is_ejected or worker.is_asked)
             is_paused = is_paused or any(run.is_last_resort for run in runs)
-            size += (is_ours or not may_be_out) and not (is_paused or self._may_be_broken(slot))
+            may_be_left_out = is_paused or self._may_be_broken(slot)
+            size += (is_expected or not may_be_out) and not may_be_left_out
         return not is_below_a_third(at_risk, size)
+
+    def _is_expected(self, slot: str) -> bool:
+        """Whether a worker is expected back in the slot, if its present one is out of rotation."""
+        worker = self._model.owner(slot)
+        return self._model.is_ours(slot) or bool(worker and worker.lanes and worker.can_be_killed)
 
     def _served(self, pool: str) -> list[str]:
         return [slot for slot in self._model.slots_of(pool) if slot in self._has_served]
