@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from tests.faults.mutants.table_of_batches import BATCHES
+from tests.faults.mutants.table_of_containment import CONTAINMENT
 from tests.faults.mutants.table_of_failing_workers import FAILING_WORKERS
 from tests.faults.mutants.table_of_hedges import HEDGES
 from tests.faults.mutants.table_of_lanes import LANES
@@ -30,7 +31,7 @@ class Mutant:
     needs_ranges: bool = False
 
 
-_TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, LIMITS, SESSIONS, HEDGES, OVERFLOW)
+_TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, LIMITS, SESSIONS, HEDGES, OVERFLOW, CONTAINMENT)
 MUTANTS = tuple(
     Mutant(name, file, old, new, needs_lanes=table is LANES, needs_ranges=table is RANGES)
     for table in (*_TABLES, OVERLOAD, FAILING_WORKERS, SLOW_REQUESTS, LANES, RANGES)

@@ -13,11 +13,13 @@ LANES: dict[str, Slips] = {
         ),
         "lanes: a reply puts a closing process back into rotation": (" or self.is_closing", ""),
     },
-    "scheduling/crashed_slots.py": {
+    "requests/containment.py": {
         "lanes: a request never avoids a slot that keeps crashing": (
-            "if worker.slot in pool.workers and",
-            "if not worker.is_lane and worker.slot in pool.workers and",
+            "return bool(avoided_slots(request, worker.pool))",
+            "return False",
         ),
+        "lanes: a suspect gets a lane at any time": ("return not is_held and not", "return not"),
+        "lanes: a process that runs a suspect takes no other": (" - (slot in losses.at_risk)", ""),
     },
     "pools/all_pools.py": {
         "lanes: two lanes get the same number": ("len(lanes.running) + 1)", "1)"),
@@ -37,6 +39,10 @@ LANES: dict[str, Slips] = {
         ),
     },
     "scheduling/own_process.py": {
+        "lanes: a suspect gets a process of its own at any time": (
+            " and may_take(one, request)",
+            "",
+        ),
         "lanes: a suspect does not wait for the process to be empty": (
             " or len(worker.at_work()) > _count_late(worker)",
             "",
@@ -260,12 +266,20 @@ LANES: dict[str, Slips] = {
             "",
         ),
         "lanes: a suspect takes any process with room": (
-            "if pool.has_lanes and",
-            "if False and",
+            "and pool.has_lanes and",
+            "and False and",
         ),
         "lanes: two deaths do not give a request a process of its own": (
-            "now < wait.ends_at or bool",
-            "bool",
+            "now < self._waiting[request] or is_likely",
+            "is_likely",
+        ),
+        "lanes: suspects are not scheduled again with the queue": (
+            "self._changed.update(dict.fromkeys(self._waiting))",
+            "pass",
+        ),
+        "lanes: a suspect is not told that its earlier run is over": (
+            "request.on_change = self._note_change",
+            "request.on_change = lambda one: one in self._waiting or self._note_change(one)",
         ),
     },
     "outcomes/failover.py": {

@@ -96,18 +96,4 @@ SCHEDULING: dict[str, Slips] = {
             "at",
         ),
     },
-    "scheduling/suspects.py": {
-        "suspects are not scheduled again with the queue": (
-            "self._changed.update(dict.fromkeys(self._waiting))",
-            "pass",
-        ),
-        "a suspect is not told that its earlier run is over": (
-            "request.on_change = self._note_change",
-            "request.on_change = lambda one: one in self._waiting or self._note_change(one)",
-        ),
-        "the end of a suspect's attempt does not let the next suspect go": (
-            "self._count_admitted(request, self._admitted[request][0])",
-            "pass",
-        ),
-    },
 }

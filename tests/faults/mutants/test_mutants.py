@@ -10,7 +10,7 @@ from tests.faults.mutants.table import Mutant
 from tests.faults.simulation import watchdog
 from tests.faults.simulation.simulator import play
 
-NOTHING = Mutant("nothing", "scheduling/suspects.py", "\nSHARE = 4\n", "\nSHARE = 2 + 2\n")
+NOTHING = Mutant("nothing", "requests/containment.py", "\nSHARE = 3\n", "\nSHARE = 2 + 1\n")
 
 
 def in_each_expiry(statement):

@@ -17,7 +17,7 @@ def test_each_mutant_has_a_name_of_its_own_and_a_seed():
     assert names == sorted(known_seeds()), "run: python -m tests.faults.mutants --remember"
 
 
-@pytest.mark.parametrize("old", ["no such text", "return", "\nSHARE = 4\n"])
+@pytest.mark.parametrize("old", ["no such text", "return", "\nSHARE = 3\n"])
 def test_a_mutant_that_does_not_apply_is_told(old):
     with pytest.raises(DoesNotApply):
-        planted(Mutant("it", "scheduling/suspects.py", old, "\nSHARE = = 4\n"))
+        planted(Mutant("it", "requests/containment.py", old, "\nSHARE = = 3\n"))
