@@ -9,6 +9,7 @@ def test_each_text_has_its_wording():
         "NO_WORKER_IS_UP": "no worker is up",
         "IN_THE_QUEUE": "in the queue",
         "STARTING_OR_DOWN": "starting or down",
+        "SENT_ONCE": "the request has the option 'once', so it was not sent to another worker",
         "DRAIN_TIMEOUT": "drain_timeout",
         "MAX_BODY": "max_body",
         "TRY_TIMEOUT": "try_timeout",
