@@ -69,7 +69,7 @@ def test_a_part_fills_the_parameter_of_its_name(parameters, options, parts, expe
         ("items: list[int], n: int = 1", VALIDATE, b"[1, 2]", "n=5", [[1, 2], 5]),
         ("count: int", "", b"", "count=5", [5]),
         ("count: int", "", b"", "other=5", "cannot set 'other'"),
-        ("request", "", b"1", "request=2&_=1&utm_source=a", [1]),
+        ("request", "", b"1", "_=1&utm_source=a", [1]),
         ("request", "", b"1", "%ff=%ff", "unpack=False"),
         ("request", "unpack=False", b"1", "token=a&%ff=%ff", [1]),
         ("*items", "unpack=False", b"1", "token=a", [(1,)]),
@@ -170,3 +170,24 @@ def test_a_decorator_that_makes_the_bytes_still_gets_json():
     source = "def inner(data: bytes): return data\n"
     source += "@functools.wraps(inner)\ndef f(data): return inner(bytes.fromhex(data))"
     assert Served(source).json("ff") == b"\xff"
+
+
+@pytest.mark.parametrize("body", [{}, None, False])
+def test_a_query_is_not_dropped_if_the_body_is_the_same_argument(body):
+    served = returning_arguments("dry_run=False")
+    check(served.json(body, "dry_run=true"), "both the body and the query set 'dry_run'")
+
+
+@pytest.mark.parametrize(
+    ("parameters", "options", "expected"),
+    [
+        ("confirm=False", "", "has the name of the parameter"),
+        ("confirm", "", "has the name of the parameter"),
+        ("confirm: bool", "", [False]),
+        ("confirm: dict", "", [{"confirm": "false"}]),
+        ("confirm", "unpack=False", [{"confirm": "false"}]),
+        ("form", "", [{"confirm": "false"}]),
+    ],
+)
+def test_a_form_that_may_mean_the_argument_does_not_arrive_whole(parameters, options, expected):
+    check(returning_arguments(parameters, options).post(b"confirm=false"), expected)
