@@ -10,8 +10,13 @@ def has_crashed() -> bool:
     return hasattr(sys, "last_value") and not hasattr(sys, "ps1")
 
 
+def is_failure(error: BaseException | None) -> bool:
+    """Return True for any exception except that of ``sys.exit(0)``, which reports success."""
+    return error is not None and not (isinstance(error, SystemExit) and error.code in (0, None))
+
+
 def is_failing() -> bool:
-    """Return True if the caller is handling an exception, or is an exit handler after one."""
+    """Return True if the caller is handling a failure, or is an exit handler after one."""
     main = threading.main_thread()
     is_exiting = threading.current_thread() is main and not main.is_alive()
-    return sys.exception() is not None or (is_exiting and has_crashed())
+    return is_failure(sys.exception()) or (is_exiting and has_crashed())

@@ -47,6 +47,20 @@ def close():
     os._exit(0)
 
 
+def success_inside_with():
+    with client:
+        submit()
+        sys.exit(0)
+
+
+def success_before_close():
+    try:
+        submit()
+        sys.exit()
+    finally:
+        client.close()
+
+
 def exit_handler():
     submit()
     atexit.register(os._exit, 0)

@@ -26,6 +26,8 @@ def run(*arguments):
     [
         ("plain", 0),
         ("close", 0),
+        ("success_inside_with", 0),
+        ("success_before_close", 0),
         ("exit_handler", 0),
         ("thread", 0),
         ("callback", 1),
