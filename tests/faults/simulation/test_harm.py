@@ -101,7 +101,7 @@ HARMFUL_LIMITS = {
         "if worker.lane else []",
     ): fault_harm.lost_to_block,
     Mutant(
-        "unlucky calls stay alone", "scheduling/suspects.py", "bool(is_likely)", "True"
+        "unlucky calls stay alone", "scheduling/suspects.py", "or is_likely)", "or True)"
     ): fault_harm.lost_to_kills,
     Mutant(
         "a decline starts the clock",
