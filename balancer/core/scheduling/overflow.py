@@ -32,7 +32,9 @@ class Overflow:
                 self._serve_full(full, full.overflow, now)
 
     def _serve_full(self, full: Pool, other: Pool, now: float) -> None:
-        while other.idle and (found := self._next_of(full)) is not None:
+        # An attempt may bring an ejected worker back, and its own pool's requests then go first.
+        pools = self._core.pools
+        while other.idle and pools.is_settled and (found := self._next_of(full)) is not None:
             request, worker = found
             self._queue.take(request, full)
             self._attempts.start(request, worker, now)
