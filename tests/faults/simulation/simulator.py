@@ -30,7 +30,7 @@ from tests.faults.simulation.tape import Recording, Tape
 from tests.faults.simulation.watchdog import watchdog
 from tests.faults.simulation.worlds.clients import Clients
 from tests.faults.simulation.worlds.fault_injection import FaultInjector, Links
-from tests.faults.simulation.worlds.launcher import Launcher
+from tests.faults.simulation.worlds.launcher import GOES_DOWN, Launcher
 from tests.faults.simulation.worlds.range_launcher import RangeLauncher
 from tests.faults.simulation.worlds.scenario import (
     Fault,
@@ -285,8 +285,12 @@ class Simulation:
         # still kill workers, so that a probe is refused after a short ``revive_grace_s``.
         may_be_refused = scenario.is_lasting and scenario.limits.revive_grace_s is not None
         probes = [] if scenario.settings or may_be_refused else self._clients.probes
+        actions = [one for *_, actions in trace for one in actions]
+        if self._world.faults[GOES_DOWN]:
+            # The core is not told that such a worker will not be back, so it may hold a suspect.
+            held = {one.request for one in actions if _has_waited_after_a_loss(one)}
+            probes = [probe for probe in probes if probe.request not in held]
         if scenario.ranges:
-            actions = [one for *_, actions in trace for one in actions]
             too_late = {one.request for one in actions if _had_no_time_for_starts(one)}
             probes = [probe for probe in probes if probe.request not in too_late]
         self._checkers.check_at_rest(
@@ -298,6 +302,13 @@ class Simulation:
                 is_full=not self._scenario.is_lasting,
             )
         )
+
+
+def _has_waited_after_a_loss(action: Action) -> bool:
+    """Return True if the action is the 504 of a request that has lost a worker."""
+    if not isinstance(action, Refuse) or action.reason is not Reason.DEADLINE:
+        return False
+    return any(one.why in (AttemptFailure.DIED, AttemptFailure.TIMEOUT) for one in action.tried)
 
 
 def _had_no_time_for_starts(action: Action) -> bool:

@@ -124,4 +124,6 @@ class HedgeWatch:
             and _may_have_another(request)
             and model.hedges.allows_one(attempt.pool)
             and next(_waiting_for(model, now, attempt.pool), None) is None
+            # A request that avoids a pool's workers waits in that pool's queue, too.
+            and all(one.excluded_slots <= one.failed_slots for one in model.queued.values())
         )

@@ -80,6 +80,9 @@ class Containment:
         if slot not in _doubted(self._crashed_min, request.deaths_min):
             return False
         better = self._slots_for(request) - self.may_avoid(request)
+        event = self._model.event
+        if isinstance(event, ev.WorkerConnected) and not self._model.is_ours(event.worker.slot):
+            better -= {event.worker.slot}  # the older process's requests go on before it is filled
         return any(self._model.is_ours(one) or self._model.owner(one) for one in better)
 
     def may_avoid(self, request: "OpenRequest") -> Set[str]:

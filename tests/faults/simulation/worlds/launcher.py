@@ -21,7 +21,7 @@ from tests.faults.simulation.worlds.scenario import LASTING, Behaviour, Fault, S
 from tests.faults.simulation.worlds.slot_behaviour import draw_batching, draw_fixed_behaviour
 from tests.faults.simulation.worlds.world import World
 
-_GOES_DOWN = "goes down for good"
+GOES_DOWN = "goes down for good"
 _CRASH_LOOP_MAX = 5
 """How many starts in a row fail in a crash loop that begins when the world calms down."""
 
@@ -306,7 +306,7 @@ class Launcher:
             if self._static[slot] and (process.is_busy or not process.is_ready):
                 process.die()
         if is_bad and track.chance(0.3):
-            self._world.faults[_GOES_DOWN] += 1
+            self._world.faults[GOES_DOWN] += 1
             self._failed.add(slot)
             if track.chance(0.5) and process is not None:
                 process.die()
