@@ -129,7 +129,7 @@ def test_with_on_empty_answer_only_zero_bytes_decline_the_request(stack, launch)
 
 
 def test_in_a_pool_with_the_header_an_empty_result_is_an_answer(stack, launch):
-    address = start(stack, [sys.executable, Path(__file__).with_name("pyzmq_worker.py")], "nil")
+    address = start(stack, [sys.executable, "-m", "tests.support.machines.pyzmq_worker"], "nil")
     cluster = launch(one_frame_pool("p", address) + "header = true", 1)
     with asker(cluster.address) as client:
         reply = client.ask(0)

@@ -23,7 +23,7 @@ from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
 
 Start = Callable[..., subprocess.Popen[bytes]]
-PYZMQ_WORKER = Path(__file__).with_name("pyzmq_worker.py")
+PYZMQ_WORKER = Path(__file__).parents[2] / "support/machines/pyzmq_worker.py"
 
 
 @pytest.fixture

@@ -110,7 +110,7 @@ def test_an_array_that_is_too_large_as_a_list_arrives_by_each_advice(tmp_path):
         with Cluster({"name": "own", "endpoints": [address]}, max_body=max_body) as cluster:
             return cluster.send(array, timeout=PATIENCE_S)
 
-    with running([sys.executable, "-m", "tests.system.protocol.pyzmq_worker", address, "length"]):
+    with running([sys.executable, "-m", "tests.support.machines.pyzmq_worker", address, "length"]):
         refused = reply_with()
         assert refused.status == 413
         assert re.search("raise max_body. .* 'failover-cluster worker'", refused.error)
