@@ -280,12 +280,16 @@ class Simulation:
         scenario = self._scenario
         if self._range_watch is not None:
             self._range_watch.check_at_rest()
-        # The probes must be answered, with two exceptions. A probe names no route, and if pools
+        # The probes must be answered, with some exceptions. A probe names no route, and if pools
         # have routes, none may serve it. And where faults last, requests with long deadlines may
         # still kill workers, so that a probe is refused after a short ``revive_grace_s``.
         may_be_refused = scenario.is_lasting and scenario.limits.revive_grace_s is not None
         probes = [] if scenario.settings or may_be_refused else self._clients.probes
         actions = [one for *_, actions in trace for one in actions]
+        # A large backlog may outlast the first probe. Each step checks that the queue is full.
+        refusals = [one for one in actions if isinstance(one, Refuse)]
+        no_room = {one.request for one in refusals if one.reason is Reason.QUEUE_FULL}
+        probes = [probe for probe in probes if probe.request not in no_room]
         if self._world.faults[GOES_DOWN]:
             # The core is not told that such a worker will not be back, so it may hold a suspect.
             held = {one.request for one in actions if _has_waited_after_a_loss(one)}
