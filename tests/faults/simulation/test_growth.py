@@ -26,7 +26,9 @@ class Core:
     """A core with one pool. It knows which workers have a request, and how requests have ended."""
 
     def __init__(self, workers, *, are_up=True, are_ours=True, lanes=1):
-        limits = Limits(try_timeout_s=10.0, queue_limit=10**6, client_limit=10**6)
+        limits = Limits(
+            try_timeout_s=10.0, queue_limit=10**6, client_limit=10**6, sticky_wait_s=0.05
+        )
         self.dispatcher = Dispatcher(limits, ["pool"])
         self.slots = [f"w{number}" for number in range(workers)]
         self.now, self.ids = 1000.0, count(1)
