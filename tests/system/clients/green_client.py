@@ -8,6 +8,7 @@ import pytest
 
 from balancer import Cluster
 from tests.support.waiting import NEVER_S, PATIENCE_S
+from tests.system.clients import ending_program
 
 pytestmark = pytest.mark.green_threads
 
@@ -162,3 +163,10 @@ def test_greenlets_wait_side_by_side_on_a_system_without_epoll(tmp_path, monkeyp
     monkeypatch.chdir(tmp_path)
     program = MANY_WAITING.format(patches_threads=True, timeout_s=NEVER_S)
     assert int(run_beside_cluster(f"import select; vars(select).pop('epoll', 0){program}")) < 10
+
+
+def test_all_submitted_calls_run_before_the_program_exits(tmp_path):
+    command = [sys.executable, "-m", ending_program.__name__, "gevent", tmp_path]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=True)
+    assert "Traceback" not in done.stderr
+    assert len((tmp_path / "begun").read_text().split()) == ending_program.CALLS

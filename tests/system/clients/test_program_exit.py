@@ -34,12 +34,9 @@ def run(*arguments):
         ("child_submits", 0),
         ("child_exits", 0),
         ("close_in_a_signal_handler", 1),
-        ("gevent", 0),
     ],
 )
 def test_all_submitted_calls_run(ending, others, tmp_path):
-    if ending == "gevent":
-        pytest.importorskip("gevent")
     done = run(ending, tmp_path)
     assert done.returncode == 0, done.stderr
     assert "Traceback" not in done.stderr

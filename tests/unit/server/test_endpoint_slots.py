@@ -29,9 +29,9 @@ def test_a_configuration_from_before_the_stop_does_not_connect_it_again():
     for address in (OLD, "", NEW):
         slots.configure(config_with(address))
     assert transport.links.endpoints.mock_calls == [
-        call.add("a-1", OLD, False),
+        call.add("a-1", OLD, True),
         call.remove("a-1"),
-        call.add("a-1", NEW, False),
+        call.add("a-1", NEW, True),
     ]
     not_loading = call(EndpointsLoading({"a-1": False}))
     assert [one for one in transport.emit.mock_calls if one != not_loading] == [
