@@ -1,6 +1,6 @@
-"""Send Python types that msgpack lacks, as plain msgpack with a description of the types.
+"""Pack and unpack the values of requests and results, with the Python types that msgpack lacks.
 
-The balancer does not use this package. Clients, workers and the HTTP gateway do. They load
-``payloads``, ``registry`` and ``unsendable`` at their start, and each other module only when a
-value first needs it.
+``payloads.py`` has the functions that other packages call. ``type_table.py`` and the modules with
+its rows are loaded only when a value first needs them, and import neither NumPy, pandas nor
+pydantic.
 """

@@ -1,118 +1,147 @@
-"""Make a pydantic model sendable if its ``model_dump()`` has parts such as URLs or IP addresses.
+"""Write pydantic models and secrets. A worker rebuilds models in ``validated_models.py``.
 
-pydantic's mode "json" converts these parts. But that mode also turns dates and bytes into strings,
-and refuses arrays and bytes that are not UTF-8. So only the parts that cannot be sent otherwise are
-taken from the JSON dump. If converting just these parts fails, the whole model is dumped in that
-mode. That happens if ``model_dump()`` raises, or if a custom serializer puts an unsendable field in
-a different place in JSON mode than in Python mode. If a model with such a serializer also has bytes
-that are not UTF-8, it has no JSON form, and the serializer's JSON mode is not used.
+A model's *dump* is what ``model_dump()`` returns. A result has only the dump, so that excluded
+fields and secrets stay hidden. A request also has the names of the unset fields, and the fields'
+*own values* if they may differ from the dump.
 """
 
-import sys
+import dataclasses
+import operator
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any
+from functools import cache, lru_cache, reduce
+from typing import Any, NoReturn
 
-Unsent = dict[Any, Any] | bool
-"""Which parts of a value cannot be sent. True means the whole value, and False means nothing. A
-dict has an ``Unsent`` for each key or index under which something cannot be sent. The argument
-``include`` of ``model_dump`` has the same format.
-"""
+from balancer.values import arrays, tables
+from balancer.values.rows import Row, encoded, library, refuse
+from balancer.values.unsendable import refusal_of
+from balancer.values.writer import NATIVE, Writer
+from balancer.wire.encoding import WireError
 
-_SEQUENCES = (list, tuple, deque)
-_NO_JSON = object()
-"""Stands for the JSON form of a value if the model could not give one."""
-
-
-def sendable_dump(model: Any, can_send: Callable[[Any], bool]) -> Any:
-    """Return the model's ``model_dump()``, with the JSON form of each part that cannot be sent.
-    It may raise any exception, because it runs the model's serializers."""
-    try:
-        dump = model.model_dump()
-    # This happens for a set of models, for example: each becomes a dict, which a set cannot hold.
-    except Exception:
-        return model.model_dump(mode="json")
-    parts = _Parts(can_send)
-    unsent = parts.unsent_in(dump)
-    with suppress(Exception):
-        # ``include`` takes the names of fields, but ``dump`` may have their aliases.
-        include = parts.unsent_in(model.model_dump(by_alias=False))
-        return parts.replaced(dump, unsent, model.model_dump(mode="json", include=include))
-    # Converting only the unsendable parts has failed: a custom serializer may ignore ``include``,
-    # need all fields, or rearrange them. Convert the whole model instead.
-    try:
-        whole = model.model_dump(mode="json")
-    except Exception:
-        return parts.replaced(dump, unsent, _NO_JSON)
-    with suppress(Exception):
-        return parts.replaced(dump, unsent, whole)
-    return whole
+_OWN_DUMP = {
+    *("serialization", "serialization_exclude", "serialization_exclude_if"),
+    *("computed_fields", "serialize_by_alias", "root_model"),
+}
+"""The keys by which a part of pydantic's schema changes the dump."""
 
 
-class _Parts:
-    """Finds and replaces the parts of a model's dump that cannot be sent."""
-
-    def __init__(self, can_send: Callable[[Any], bool]) -> None:
-        self._can_send = can_send
-
-    def unsent_in(self, value: Any) -> Unsent:
-        if self._can_send(value):
-            return False
-        if not isinstance(value, (dict, *_SEQUENCES)):
-            return True
-        pairs = value.items() if isinstance(value, dict) else enumerate(value)
-        found = {key: unsent for key, item in pairs if (unsent := self._unsent_at(key, item))}
-        if isinstance(value, _SEQUENCES) and [*found.values()].count(True) == len(value):
-            # No item can be sent, so replace the sequence as a whole. Its JSON form then need not
-            # be a list.
-            return True
-        return found
-
-    def _unsent_at(self, key: Any, item: Any) -> Unsent:
-        return self.unsent_in(item) or not self._can_send(key)
-
-    def replaced(self, value: Any, unsent: Unsent, json: Any) -> Any:
-        """Return the value with the parts that ``unsent`` marks replaced by their JSON form.
-
-        ``json`` is the JSON form of either just these parts or the whole value. Raise an exception
-        if its structure does not match the value.
-        """
-        if not isinstance(unsent, dict):
-            if self._can_send(value):  # only its key cannot be sent
-                return value
-            return _default_json(value) if json is _NO_JSON else json
-        if isinstance(value, dict):
-            return dict(self._replaced_pairs(value, unsent, json))
-        items = list(value)
-        if json is _NO_JSON:
-            json = [_NO_JSON] * len(items)
-        if not isinstance(json, list):
-            raise TypeError("the JSON form is not a list")
-        indexes = range(len(items)) if len(json) == len(items) else unsent
-        for index, part in zip(indexes, json, strict=True):
-            if index in unsent:
-                items[index] = self.replaced(items[index], unsent[index], part)
-        return items
-
-    def _replaced_pairs(
-        self, value: dict[Any, Any], unsent: dict[Any, Any], json: Any
-    ) -> Iterator[tuple[Any, Any]]:
-        for key, item in value.items():
-            if key not in unsent:
-                yield key, item
-                continue
-            text = key if type(key) is str else next(iter(_default_json({key: None})))
-            part = json if json is _NO_JSON else json[text]
-            yield key if self._can_send(key) else text, self.replaced(item, unsent[key], part)
+def is_model(cls: type) -> bool:
+    return hasattr(cls, "__pydantic_fields__") and hasattr(cls, "model_dump")
 
 
-def _default_json(value: Any) -> Any:
-    """Return the JSON form that pydantic has for a value outside any model. If it has none, return
-    the value, so that the later error about the unsendable value can say where in the payload it
-    is."""
-    # An iterator is not converted, because an earlier dump may have used up its items.
-    if not isinstance(value, Iterator):
+def nodes_of(schema: Any) -> Iterator[dict[str, Any]]:
+    """Yield each dict in pydantic's schema, but none in the default value of a field."""
+    if type(schema) is dict:
+        yield schema
+        schema = [one for key, one in schema.items() if not key == "default" == schema.get("type")]
+    if type(schema) in (list, tuple):
+        for part in schema:
+            yield from nodes_of(part)
+
+
+@lru_cache(1024)
+def _traits_of(cls: Any) -> tuple[bool, bool]:
+    """Return whether a model's dump may differ from its own values, and whether a field may hold an
+    object of any class."""
+    nodes = [*nodes_of(cls.__pydantic_core_schema__)]
+    is_overridden = not cls.model_dump.__module__.startswith("pydantic.")
+    has_own_dump = is_overridden or any(node.get(key) for node in nodes for key in _OWN_DUMP)
+    return has_own_dump, any(node.get("type") in ("any", "set", "generator") for node in nodes)
+
+
+def write_model(model: Any, writer: Writer) -> tuple[Any, ...]:
+    cls: Any = type(model)
+    has_own_dump, is_open = _traits_of(cls)
+    if not writer.is_request:
+        needs_check = has_own_dump or is_open
+        return (_dump(model, writer) if needs_check else encoded(cls.model_dump, model),)
+    unset = [*cls.__pydantic_fields__.keys() - model.__pydantic_fields_set__]
+    own = own_values(model, writer)
+    return (_dump(model, writer), unset, own) if has_own_dump else (own, unset)
+
+
+def own_values(value: Any, writer: Writer) -> dict[str, Any]:
+    """Return the fields of a model or a dataclass. One that cannot be sent has its dumped value."""
+    cls: Any = type(value)
+    if not is_model(cls):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(cls)}
+    own: dict[str, Any] = value.__dict__ | (value.__pydantic_extra__ or {})
+    for name in value.__dict__.keys() - cls.__pydantic_fields__.keys():  # a cached property
+        del own[name]
+    if _traits_of(cls)[0] and (odd := [name for name in own if not _can_send(own[name], writer)]):
+        dump = _dump(value, writer, by_alias=False)
+        dumped = {"root": dump} if cls.__pydantic_root_model__ else dump
+        own |= {name: dumped[name] for name in odd if name in dumped}
+    return own
+
+
+def _can_send(value: Any, writer: Writer, *doubtful: Any) -> bool:
+    """Return False if a part of the value has a row that refuses it, or one of ``doubtful``."""
+    if type(value) in (dict, list, tuple, set, frozenset, deque):
+        parts = [*value, *value.values()] if type(value) is dict else value
+        return all(_can_send(part, writer, *doubtful) for part in parts)
+    refused = refuse, arrays.write_tensor if writer.is_request else _write_secret, *doubtful
+    return type(value) in NATIVE or writer.kind_of(type(value))[1] not in refused
+
+
+def _dump(model: Any, writer: Writer, **options: Any) -> Any:
+    """Return the dump, with the JSON form of each part that cannot be sent, such as a URL. For a
+    table, too, the model's own JSON form comes first. The JSON form of the whole model would turn
+    dates and bytes into strings."""
+
+    @cache
+    def as_json(key: str = "") -> Any:
+        """Return the JSON form of the model, or if some bytes are not UTF-8, of one field."""
+        fields = type(model).__pydantic_fields__.items()
+        names = {name for name, one in fields if key in (name, one.serialization_alias)}
+        for include in (None, names):
+            with suppress(Exception):
+                return model.model_dump(mode="json", include=include, **options)
+        return {}
+
+    def sendable(part: Any, *steps: Any) -> Any:
+        if _can_send(part, writer, tables.write_frame, tables.write_series):
+            return part
+        if type(part) is dict:
+            keys = [key if _can_send(key, writer) else str(key) for key in part]
+            pairs = zip(keys, part.values(), strict=True)
+            return {key: sendable(one, *steps, key) for key, one in pairs}
+        if type(part) in (list, tuple, deque):
+            return type(part)(sendable(one, *steps, at) for at, one in enumerate(part))
+        with suppress(LookupError, TypeError):
+            return reduce(
+                operator.getitem, steps, as_json(*[one for one in steps[:1] if type(one) is str])
+            )
         with suppress(Exception):
-            return sys.modules["pydantic_core"].to_jsonable_python(value)
-    return value
+            if not isinstance(part, Iterator):  # the JSON form above may have used up its items
+                return library("pydantic_core").to_jsonable_python(part)
+        return part
+
+    def dump(one: Any) -> Any:
+        try:
+            return one.model_dump(**options)
+        except TypeError:  # in a set of models, each would become a dict, which a set cannot hold
+            return one.model_dump(mode="json", **options)
+
+    writer.copies_arrays = True
+    return sendable(encoded(dump, model))
+
+
+def _write_secret(secret: Any, writer: Writer) -> tuple[Any]:
+    if not writer.is_request:
+        raise refusal_of(secret, "send its get_secret_value()")
+    return (secret.get_secret_value(),)
+
+
+def _read_secret(_: Any, value: Any) -> Any:
+    name = {"str": "SecretStr", "bytes": "SecretBytes"}.get(type(value).__name__, "Secret")
+    return getattr(library("pydantic"), name)(value)
+
+
+def _refuse_secret(*_: Any) -> NoReturn:
+    raise WireError("this worker takes only plain values; send the secret's get_secret_value()")
+
+
+_SECRETS = ["pydantic.SecretStr", "pydantic.SecretBytes", "pydantic.Secret"]
+ROWS = [Row("pydantic.secret", _SECRETS, _write_secret, _read_secret, _refuse_secret)]

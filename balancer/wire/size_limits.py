@@ -19,11 +19,10 @@ DESCRIPTIONS_BYTES_MAX = 200_000
 gateway), measured after encoding them as a JSON string. A local worker includes them in the message
 that tells the launcher that it is ready, and the launcher accepts such messages up to 256 KiB."""
 PONG_BYTES_MAX = 2 * HEADER_BYTES_MAX + DESCRIPTIONS_BYTES_MAX
-ARRAY_BYTES_LEAST = 256 * 1024 * 1024
-ARRAY_GROWTH_MAX = 16
-"""When a payload is decoded, its NumPy arrays may take this many times the payload's size in
-memory, or ARRAY_BYTES_LEAST if that is more. A limit is needed because NumPy pads all strings of an
-array to the same width, so a short payload can describe a huge array."""
+GROWTH_BYTES_LEAST = 256 * 1024 * 1024
+GROWTH_MAX = 16
+"""When a payload is decoded, its parts that can grow (``values/budget.py``) may take this many
+times the payload's size in memory, or GROWTH_BYTES_LEAST if that is more."""
 
 ROUTE_CHARACTERS_MAX = 200
 """The longest route (the name by which a request selects a pool or a method) that is passed on to a

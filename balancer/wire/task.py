@@ -45,9 +45,8 @@ class Task(NamedTuple):
     trace: Trace | None = None
     """The caller's OpenTelemetry trace context. It may also list attempts that other workers never
     answered, for example because they died, so that this worker records their spans."""
-    raw: bool = False
-    """True if the worker can read large arrays that are sent as raw bytes (see
-    ``payloads/raw_arrays.py``), and may use that format in its reply too."""
+    is_for_python: bool = False
+    """True if the caller reads a result with its Python types. Any other gets the plain form."""
     asks_description: bool = False
     """True for a ping that asks the worker for its handler's docstrings and JSON schemas, which the
     HTTP gateway needs."""
@@ -56,3 +55,6 @@ class Task(NamedTuple):
     ``remaining_s``. Otherwise None. It is set only for a remote worker. The worker's supervisor
     enforces ``remaining_s``, but the handler is told this shorter time: when the worker decodes the
     request, it stores this value in ``remaining_s``."""
+    is_flattened: bool = False
+    """True if the balancer has converted the payload to its plain form. A Python worker refuses
+    such a request, because it would miss the types."""

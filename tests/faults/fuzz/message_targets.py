@@ -5,11 +5,10 @@ import re
 
 from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from balancer.errors import error_for
-from balancer.values.payloads import unpack_typed, unpack_value
+from balancer.values.payloads import unpack_value
 from balancer.wire import worker_messages, worker_reply
 from balancer.wire.client_request import Unreadable, decode_request
 from balancer.wire.encoding import WireError
-from balancer.wire.payloads import typed_payload
 from balancer.wire.reply import decode_reply, read_welcome
 from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
 from balancer.wire.request_names import suffix_for
@@ -73,7 +72,7 @@ def _read_worker_reply(dice):
     answers = [reply for reply in (single, *batch) if reply.outcome is Outcome.ANSWER]
     for answer in answers:
         frame = encode_answer(answer, "a-1", 1, (), dice.choice((None, b"id")))
-        reply = decode_reply(frame, unpack_typed)
+        reply = decode_reply(frame, unpack_value)
         assert (reply.worker, reply.status) in (("a-1", answer.status), ("a-1", 502)), reply
         assert decode_reply(shorten(frame)).reason == "unread"
     return bool(answers)
@@ -81,16 +80,13 @@ def _read_worker_reply(dice):
 
 def replies(dice):
     """Check that a client makes a result or an error of any reply, also with typed values."""
-    types, plain = typed_payload.split(dice.choice(samples.payloads()))
-    if dice.random() < 0.2:  # the types of one value with the body of another
-        _, plain = typed_payload.split(dice.choice(samples.payloads()))
-    answer = WorkerReply(Outcome.ANSWER, 200, typed_payload.join(types, plain))
+    answer = WorkerReply(Outcome.ANSWER, 200, dice.choice(samples.payloads()))
     frames = [encode_answer(answer, "a-1", 1, (), None), samples.REFUSAL]
     [frame] = dice.choices([*frames, encode_welcome("run", None, 100)], (8, 1, 1))
     frame = damage_frame(dice, frame)
     read_welcome(frame)
     try:
-        reply = decode_reply(frame, unpack_typed)
+        reply = decode_reply(frame, unpack_value)
     except WireError:
         return False
     if reply.status != 200:

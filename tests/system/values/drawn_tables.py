@@ -96,17 +96,3 @@ def draw_frame(dice):
     if columns:
         frame.columns = draw_axis(dice, len(columns))
     return frame.iloc[1::7, :2] if dice.random() < 0.3 else frame
-
-
-def draw_frame_of_numbers(dice):
-    """Return a short frame whose columns have one dtype. One column may have another."""
-    kind = dice.choice(["float64", "float32", "float16", "int64", "uint8", "bool", "complex64"])
-    cells = CELLS.get(kind, [0.5, numpy.nan])[: dice.choice([1, 4])]
-    rows, width = dice.choice([0, 1, 3, 20]), dice.choice([1, 2, 20])
-    frame = pandas.DataFrame(
-        numpy.array(dice.choices(cells, k=rows * width), kind).reshape(rows, width)
-    )
-    if dice.random() < 0.2:
-        frame[dice.randrange(width)] = draw_column(dice, rows)
-    frame.columns = draw_axis(dice, width)
-    return frame

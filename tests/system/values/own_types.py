@@ -3,15 +3,13 @@
 from enum import IntEnum
 from typing import NamedTuple
 
-from balancer import Cluster, register_type
+from balancer import Cluster
 
 
-@register_type
 class Level(IntEnum):
     HIGH = 2
 
 
-@register_type
 class Alarm(NamedTuple):
     level: Level
 

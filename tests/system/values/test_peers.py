@@ -72,7 +72,6 @@ def test_types_are_kept_with_our_worker_at_an_endpoint(tmp_path):
     pool = {"name": "own", "endpoints": [address], "routes": ["*"]}
     with running(command), Cluster(pool, **PATIENT) as cluster:
         check_calls(cluster)
-        assert cluster.call.show(TYPED * 300) == repr(TYPED * 300)  # a large header
 
 
 def test_types_are_kept_with_an_async_client(cluster):
@@ -90,8 +89,9 @@ def test_a_batch_may_return_an_array():
     numpy.testing.assert_array_equal(results, rows * 2, strict=True)
 
 
-def test_a_script_gets_objects_of_its_own_classes():
-    assert output_of("tests.system.values.own_types") == "True True\n" * 2
+@pytest.mark.parametrize("program", ["own_types", "tuples"])
+def test_a_script_gets_its_own_types(program):
+    assert set(output_of(f"tests.system.values.{program}").split()) == {"True"}
 
 
 def test_a_plain_client_gets_plain_msgpack_and_is_told_to_send_it(cluster, context):

@@ -6,9 +6,10 @@ import sys
 import numpy
 import pytest
 
-from balancer.values.payloads import pack_value, plain_form
+from balancer.values.payloads import pack_value
 from balancer.values.unsendable import Unsendable
 from tests.support.processes import PROJECT
+from tests.support.values.plain_forms import plain_form
 from tests.support.values.samples import DAY, Box
 from tests.unit.values.sending import sent
 
@@ -32,6 +33,19 @@ def test_an_array_of_objects_keeps_its_items_and_shape(item, shape):
     array.fill(item)
     assert repr(sent(array)) == repr(array)
     assert plain_form(array) == plain_form(array.tolist())
+
+
+@pytest.mark.parametrize("dtype", ["u1", "f2", "c8", "M8[s]", "U2", "S2"])
+@pytest.mark.parametrize("count", [300, 70_000])
+def test_an_array_takes_no_more_room_than_its_memory(dtype, count):
+    array = (numpy.arange(count) % 90 + 10).astype(dtype)
+    assert len(pack_value(array)) < array.nbytes + 70
+
+
+def test_the_padding_of_one_long_text_is_not_sent():
+    array = numpy.array(["a"] * 1000 + ["b" * 1000])
+    assert len(pack_value(array)) < 4000
+    numpy.testing.assert_array_equal(sent(array), array, strict=True)
 
 
 def test_the_error_names_the_place_in_an_array_of_objects():

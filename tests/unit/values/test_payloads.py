@@ -8,9 +8,7 @@ from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer, shorten
-from balancer.wire.worker_messages import decode_batch
-from tests.support.tasks import batch_frames
-from tests.support.values.samples import PLAIN, TYPED
+from tests.support.values.samples import TYPED
 from tests.support.values.strategies import TYPED_VALUES
 from tests.unit.values.sending import sent
 
@@ -19,13 +17,6 @@ from tests.unit.values.sending import sent
 @given(TYPED_VALUES)
 def test_any_value_of_known_types_arrives_as_it_was(value):
     assert repr(sent(value)) == repr(value)
-
-
-def test_a_batch_for_an_endpoint_has_plain_payloads():
-    payloads = [pack_value(TYPED * 50), pack_value(1)]
-    frames = batch_frames([("a", 1, 1.0, None)] * 2, payloads)
-    assert [msgpack.unpackb(frame) for frame in frames[1:]] == [PLAIN * 50, 1]
-    assert [task.payload for task in decode_batch(frames)] == payloads
 
 
 def body_of(packed):

@@ -1,10 +1,14 @@
 """A registered class can be sent, and ``register_type`` refuses what cannot work."""
 
+import math
+from dataclasses import dataclass
+
 import pytest
 
 from balancer import register_type
 from balancer.values import registry
-from balancer.values.payloads import plain_form
+from balancer.wire.encoding import WireError
+from tests.support.values.plain_forms import plain_form
 from tests.unit.values.sending import Unregistered, sent
 
 
@@ -26,3 +30,35 @@ def test_an_object_of_a_registered_class_is_sent_by_its_two_functions():
         assert plain_form([slice(3)]) == [3]
     finally:
         del registry.by_class[slice], registry.by_name["until"]
+        registry.kinds.clear()
+
+
+@register_type
+@dataclass
+class Turn:
+    angle: float
+
+    def __post_init__(self):
+        self.angle = math.radians(self.angle)
+
+
+@register_type
+class TurnWithSine(Turn):
+    def __post_init__(self):
+        super().__post_init__()
+        self.sine = math.sin(self.angle)
+
+
+def test_a_dataclass_does_not_convert_its_fields_again():
+    assert sent(Turn(180)).angle == math.pi
+
+
+def test_a_dataclass_that_derives_from_a_field_that_it_converts_is_refused():
+    assert sent(TurnWithSine(0)).sine == 0
+    with pytest.raises(WireError, match="converts its field angle again, so sine would be wrong"):
+        sent(TurnWithSine(90))
+
+
+def test_registering_tuple_does_nothing():
+    assert register_type(tuple) is tuple
+    assert tuple not in registry.by_class

@@ -3,12 +3,10 @@
 from datetime import datetime
 from zoneinfo import ZoneInfo, available_timezones
 
-import msgpack
 import pytest
 
 from balancer.values.payloads import unpack_value
-from balancer.wire.payloads.typed_payload import head_for
-from tests.unit.values.sending import sent
+from tests.unit.values.sending import sent, tagged, written_by_hand
 
 
 def test_a_repeated_hour_keeps_its_zone_and_instant():
@@ -21,5 +19,13 @@ def test_a_repeated_hour_keeps_its_zone_and_instant():
 def test_the_instant_stays_if_the_sender_has_other_rules_for_the_zone():
     if "Europe/Berlin" not in available_timezones():
         pytest.skip("needs tzdata")
-    types, text = ["datetime", "Europe/Berlin", 0], "2024-07-01T12:00:00+01:00"
-    assert unpack_value(head_for(msgpack.packb(types)) + msgpack.packb(text)).isoformat() == text
+    assert_keeps_its_offset("Europe/Berlin")
+
+
+def test_an_unknown_zone_leaves_the_offset():
+    assert_keeps_its_offset("Europe/Atlantis")
+
+
+def assert_keeps_its_offset(zone):
+    text = "2024-07-01T12:00:00+01:00"
+    assert unpack_value(written_by_hand(tagged("datetime", text, zone, 0))).isoformat() == text

@@ -14,7 +14,13 @@ from tests.unit.values.sending import Unregistered
         (numpy.ma.array([None], mask=[True]), "send tolist"),
         (numpy.zeros(1, "i4,f4"), "convert it with tolist"),
         (numpy.ma.array([1], mask=[True]), "send tolist"),
-        ({Unregistered(1): 2}, "the key .* convert it with dataclasses.astuple"),
+        (numpy.longdouble(1), r"convert it with astype\(float\)"),
+        (numpy.zeros([1] * 32), r"convert it with ravel\(\)"),
+        (numpy.zeros(1).view(type("Length", (numpy.ndarray,), {})), "more than its numbers"),
+        (2**64, "an int of more than 64 bits"),
+        ("\ud800", "a str with a surrogate"),
+        (numpy.array(["\ud800"]), "a str with a surrogate"),
+        ({object(): 2}, "the key .* an object of type object"),
     ],
 )
 def test_a_value_without_a_plain_form_is_refused(value, text):

@@ -7,8 +7,9 @@ import numpy
 import pydantic
 import pytest
 
-from balancer.values.payloads import pack_value, plain_form, unpack_value
+from balancer.values.payloads import pack_value, unpack_value
 from balancer.values.unsendable import Unsendable
+from tests.support.values.plain_forms import plain_form
 
 DAY = date(2024, 5, 17)
 
@@ -65,6 +66,11 @@ def test_a_tensor_with_tolist_is_sent_even_if_its_numpy_fails():
     assert unpack_value(pack_value(TensorWithGradient([[0.25, 0.75]]))) == [[0.25, 0.75]]
 
 
+def test_a_tensor_in_a_request_is_refused():
+    with pytest.raises(Unsendable, match="it would arrive as a list: send a NumPy array"):
+        pack_value(TensorWithGradient([1]), True)
+
+
 def test_models_and_tensors_may_be_nested():
     value = [Model(day=DAY, inner=Model(scores=array.array("d", [0.5])))]
     assert plain_form(value) == [{"day": "2024-05-17", "inner": {"scores": [0.5]}}]
@@ -84,7 +90,6 @@ def test_pydantic_converts_the_fields_that_only_it_knows():
         (Model(pages=range(3)), "^at pages: an object of type range"),
         (Series(), r"send to_dict\(\)"),
         (Broken(), "encoding a Broken raised RuntimeError: no data"),
-        ({Model(): 1}, "the key .* an object of type Model"),
         (Model, "an object of type type"),
     ],
 )

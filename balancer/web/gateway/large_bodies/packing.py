@@ -1,11 +1,10 @@
 """Serialize the large payload of a function call as msgpack, with as few copies as possible. The
-general ``pack_value`` would copy the data twice."""
+general ``pack_plain`` would copy the data twice."""
 
 from io import BytesIO
 from typing import Any, cast
 
-from balancer.values.payloads import pack_typed
-from balancer.values.registry import NOT_PLAIN
+from balancer.values.payloads import pack_plain
 from balancer.wire.worker_messages import Packer
 
 
@@ -24,8 +23,8 @@ def pack_large(payload: Any) -> bytes:
     packer = Packer(autoreset=False)
     try:
         packer.pack(payload)
-    except NOT_PLAIN:
-        return pack_typed(payload)
+    except (TypeError, ValueError, OverflowError):
+        return pack_plain(payload)  # its error names the place
     # Return a view of the packer's buffer to avoid a copy. It is not really ``bytes``, but the code
     # that sends it needs only its length and the buffer protocol.
     return cast(bytes, packer.getbuffer())

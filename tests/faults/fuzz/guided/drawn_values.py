@@ -2,6 +2,7 @@
 
 import enum
 import math
+from collections import Counter, OrderedDict, deque
 from dataclasses import dataclass, field, fields, is_dataclass
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
@@ -13,8 +14,7 @@ from zoneinfo import ZoneInfo
 
 import numpy
 
-import balancer.values.arrays  # imported now, so that they are instrumented
-import balancer.values.reader  # noqa: F401
+import balancer.values.reader  # noqa: F401 (imported now, so that it is instrumented)
 from balancer import register_type
 
 register_type(Fraction, Fraction.as_integer_ratio, lambda pair: Fraction(*pair))
@@ -58,6 +58,9 @@ DTYPES = [
     "M8[M]",
     "S3",
     "U2",
+    ">U3",
+    "U30",
+    "S30",
 ]
 
 
@@ -99,7 +102,7 @@ def array_maker(draw, may_be_large):
 
 def maker(draw, depth=3, *, may_be_long=True, may_be_large=False):
     """Return a function that makes values of one shape, so that a list can have like records."""
-    kind = draw.below(10 if depth else 3)
+    kind = draw.below(14 if depth else 3)
     if kind == 2:
         return array_maker(draw, may_be_large)
     key = draw.of(*KEYS)
@@ -117,6 +120,10 @@ def maker(draw, depth=3, *, may_be_long=True, may_be_large=False):
         lambda: Row(one(), (other(),)),
         lambda: Pair(one(), other()),
         lambda: draw.of(set, frozenset)(key(draw) for _ in range(draw.of(2, 0, 20))),
+        lambda: (one(), other())[: draw.below(3)],
+        lambda: OrderedDict({key(draw): one(), "b": other()}),
+        lambda: deque([one(), other()], draw.of(None, 3)),
+        lambda: Counter(key(draw) for _ in range(3)),
     ][kind - 3]
 
 
@@ -127,8 +134,9 @@ def exact(value):
         return value.dtype.str, value.shape, content
     if is_dataclass(value):
         return type(value), [exact(getattr(value, one.name)) for one in fields(value)]
-    if isinstance(value, list | tuple | dict):
-        return type(value), [*map(exact, value.items() if type(value) is dict else value)]
+    if isinstance(value, list | tuple | dict | deque):
+        parts = value.items() if isinstance(value, dict) else value
+        return type(value), getattr(value, "maxlen", None), [*map(exact, parts)]
     if isinstance(value, set | frozenset):
         return type(value), sorted(map(repr, value))
     return repr(value)

@@ -1,20 +1,15 @@
-"""A table reads back equal, packed or not, and HTTP callers get JSON."""
+"""A table reads back equal, the balancer gives the worker's plain form, and that is JSON."""
 
 import math
-from contextlib import ExitStack
 from datetime import date
 from decimal import Decimal
 
 import pandas
 
-import balancer.values.reader  # noqa: F401 (imported now, so that it is instrumented)
-from balancer.values import number_columns, tables
-from balancer.values.payloads import pack_value, unpack_value
-from balancer.values.plain_tables import read_plain
-from balancer.values.table_parts import table_columns
+from balancer.values.payloads import pack_plain, pack_value, unpack_value
 from balancer.web.gateway.http_response import encode_json
-from balancer.wire.payloads.typed_payload import split
-from tests.faults.fuzz.guided.inputs import Choices, random_seeds, replaced
+from tests.faults.fuzz.guided.inputs import Choices, random_seeds
+from tests.support.values.plain_forms import flattened
 
 seeds = random_seeds
 _TIMES = pandas.to_datetime(["2024-10-27 00:30", "2024-10-27 01:30", "1900-01-01 00:00", None])
@@ -22,6 +17,8 @@ SAMPLES = [
     *(pandas.Series([0, 1, 100, 7]).astype(one) for one in ("int8", "int64", "bool", "complex128")),
     *(pandas.Series([0.1, -0.0, 1e30, None], dtype=one) for one in ("f4", "f8", "Float64")),
     *(pandas.Series(["", "NaT", "é", None], dtype=one) for one in ("str", "string", object)),
+    pandas.Series(["", "NaT", "é", None], dtype="string[python]"),
+    pandas.Series([*_TIMES[:2], pandas.NaT, pandas.Timedelta(1)], dtype=object),
     pandas.Series([2**64 - 1, 2**63, 1, 0], dtype="uint64"),
     pandas.Series([2**63 - 1, -(2**63), 1, None], dtype="Int64"),
     pandas.Series([True, False, True, None], dtype="boolean"),
@@ -79,15 +76,7 @@ def check(data):
         table = table_of(data)
     except (TypeError, ValueError):
         return  # pandas has no such table
-    if len(data) % 2:
-        with ExitStack() as stack:
-            for module in tables, table_columns, number_columns:
-                stack.enter_context(replaced(module, "PACKED_ROWS_MIN", 1))
-            assert_same(unpack_value(pack_value(table, raw=True)), table)
-        return
-    packed = pack_value(table)
+    packed, plain = pack_value(table), unpack_value(pack_plain(table))
     assert_same(unpack_value(packed), table)
-    encode_json(read_plain(*split(packed), {}))
-    if table.ndim == 2 and len({*table.dtypes}) == 1:
-        with replaced(tables, "pack_columns", lambda names, arrays: {}):
-            assert pack_value(table) == packed, table
+    assert flattened(packed) == plain, table
+    encode_json(plain)

@@ -15,8 +15,8 @@ from balancer.wire.worker_messages import decode_batch, encode_batch_reply
 from tests.support.fakes.worker_peers import peer
 from tests.unit.server.transport_loop import WORKER, Loop
 
-FITS = pack_value(numpy.zeros(9000), raw=True)
-TOO_LARGE = pack_value(numpy.zeros((Limits().max_body_bytes // 8, *[1] * 7), "u1"), raw=True)
+FITS = pack_value(numpy.zeros(9000))
+TOO_LARGE = pack_value(numpy.zeros((Limits().max_body_bytes // 8, *[1] * 7), "u1"))
 BY_STATUS = {200: FITS, 400: FITS[:-1], 413: TOO_LARGE}
 
 
@@ -50,9 +50,8 @@ def test_a_hedge_that_cannot_be_converted_does_not_end_its_request():
 
 @pytest.mark.parametrize("is_ours", [True, False])
 @pytest.mark.parametrize("raw", [[True, True], [True, False], [False, False]])
-def test_each_request_of_a_batch_says_whether_its_answer_may_be_memory(raw, is_ours):
+def test_each_request_of_a_batch_says_whether_its_answer_may_have_types(raw, is_ours):
     with closing(Loop()) as loop, peer() as worker:
         loop.connect(worker.address, is_ours=is_ours)
-        loop.transport.links.open[WORKER].fitting.reads_raw = True
         loop.perform(batch_of([loop.request("x", raw=one) for one in raw]))
-        assert [task.raw for task in decode_batch(worker.receive())] == raw
+        assert [task.is_for_python for task in decode_batch(worker.receive())] == raw

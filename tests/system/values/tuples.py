@@ -1,4 +1,4 @@
-"""A program that has registered ``tuple``. That holds for its process, so no test imports it."""
+"""A script that sends tuples, and a named tuple of its own, in each kind of call."""
 
 from collections import namedtuple
 from dataclasses import dataclass
@@ -6,9 +6,8 @@ from datetime import date
 
 import numpy
 
-from balancer import Cluster, register_type, task
+from balancer import Cluster, task
 
-register_type(tuple)
 Pair = namedtuple("Pair", "a b")
 
 
@@ -33,9 +32,6 @@ class Jobs:
     def each(self, values):
         yield from values
 
-    def pair(self, request):
-        return 1, (2, [3])
-
 
 VALUES = [
     (),
@@ -52,7 +48,7 @@ def check(cluster):
     assert [*cluster.function("echo", chunksize=2).map(VALUES)] == VALUES
     assert [*cluster.map.echo(VALUES, chunksize=2)] == VALUES
     assert [*cluster.function("each").stream(VALUES)] == VALUES
-    assert echo(Pair(1, 2)) == (1, 2)
+    assert type(echo(Pair(1, 2))) is Pair
     assert echo([Pair(1, 2)] * 40) == [(1, 2)] * 40
     assert echo(Unregistered((1, 2))) == {"size": (1, 2)}
     assert cluster.function("clear")(numpy.ones((2, 2)), point=(0, 1)).sum() == 3
@@ -67,4 +63,4 @@ if __name__ == "__main__":
     for options in {"workers": 0}, {"workers": 1}, {"workers": 1, "concurrency": 2}:
         with Cluster(Jobs, timeout=600, **options) as cluster:
             check(cluster)
-        print("kept")
+        print(True)
