@@ -6,11 +6,11 @@ fields and secrets stay hidden. A request also has the names of the unset fields
 """
 
 import dataclasses
-import operator
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache, lru_cache, reduce
+from operator import getitem
 from typing import Any, NoReturn
 
 from balancer.values import arrays, tables
@@ -90,15 +90,14 @@ def _dump(model: Any, writer: Writer, **options: Any) -> Any:
     table, too, the model's own JSON form comes first. The JSON form of the whole model would turn
     dates and bytes into strings."""
 
+    fields = type(model).__pydantic_fields__.items()
+    names = {key: name for name, one in fields for key in (one.serialization_alias or name, name)}
+
     @cache
-    def as_json(key: str = "") -> Any:
-        """Return the JSON form of the model, or if some bytes are not UTF-8, of one field."""
-        fields = type(model).__pydantic_fields__.items()
-        names = {name for name, one in fields if key in (name, one.serialization_alias)}
-        for include in (None, names):
-            with suppress(Exception):
-                return model.model_dump(mode="json", include=include, **options)
-        return {}
+    def as_json(name: str | None) -> Any:
+        """Return the JSON form of one field, or of the whole model for None."""
+        with suppress(Exception):  # for example, bytes are not UTF-8
+            return model.model_dump(mode="json", include=name and {name}, **options)
 
     def sendable(part: Any, *steps: Any) -> Any:
         if _can_send(part, writer, tables.write_frame, tables.write_series):
@@ -110,9 +109,7 @@ def _dump(model: Any, writer: Writer, **options: Any) -> Any:
         if type(part) in (list, tuple, deque):
             return type(part)(sendable(one, *steps, at) for at, one in enumerate(part))
         with suppress(LookupError, TypeError):
-            return reduce(
-                operator.getitem, steps, as_json(*[one for one in steps[:1] if type(one) is str])
-            )
+            return reduce(getitem, steps, as_json(names.get(steps[0] if steps else None)))
         with suppress(Exception):
             if not isinstance(part, Iterator):  # the JSON form above may have used up its items
                 return library("pydantic_core").to_jsonable_python(part)

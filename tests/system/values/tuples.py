@@ -1,6 +1,6 @@
 """A script that sends tuples, and a named tuple of its own, in each kind of call."""
 
-from collections import namedtuple
+from collections import OrderedDict, namedtuple
 from dataclasses import dataclass
 from datetime import date
 
@@ -53,7 +53,7 @@ def check(cluster):
     assert echo(Unregistered((1, 2))) == {"size": (1, 2)}
     assert cluster.function("clear")(numpy.ones((2, 2)), point=(0, 1)).sum() == 3
     assert cluster.call.both((1,), 2) == ((1,), 2)
-    assert cluster.call.both(Pair(1, 2)) == (1, 2)
+    assert cluster.call.both(Pair(1, 2)) == cluster.call.both(OrderedDict(b=2, a=1)) == (1, 2)
     for chunksize in (1, 2):
         results = cluster.map.both(zip([(1,), 2], "ab", strict=True), chunksize=chunksize)
         assert [*results] == [((1,), "a"), (2, "b")]

@@ -122,7 +122,7 @@ CYCLE.append(CYCLE)
         ([{"a b": range(2)}], TypeError, r"at \[0\]\['a b'\]: .* range; send list\(\)"),
         ({"a": (0, 2**64)}, OverflowError, r"at a\[1\]: an int of more than 64 bits; send it as"),
         ({"a": "\ud800"}, ValueError, "at a: a str with a surrogate.*; send bytes"),
-        ({"a": {(1, ...): 1}}, TypeError, r"at a: the key \(1, Ellipsis\): at \[1\]: an object"),
+        ({"a": {(1, ...): 1}}, TypeError, r"at a: the key \(1, Ellipsis\): an object"),
         (object(), TypeError, "an object of type object; .*register_type"),
         (CYCLE, ValueError, "the value is nested too deeply, or contains itself"),
     ],

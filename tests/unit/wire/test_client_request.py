@@ -23,13 +23,13 @@ def test_two_body_frames_are_header_and_payload() -> None:
 
 
 def test_options_that_are_none_are_left_out_of_the_header() -> None:
-    assert client_request.encode_request(1, timeout_ms=None, once=None) == [pack({"v": 1}), b"\x01"]
+    assert client_request.encode_request(1, timeout_ms=None, once=None) == [pack({"v": 2}), b"\x01"]
     assert accepted(*client_request.encode_request(1)).header == Header()
     assert accepted(pack({}), PAYLOAD).header == Header()
 
 
 def test_a_header_can_be_packed_without_its_payload() -> None:
-    assert client_request.encode_header(timeout_ms=5, id=None) == pack({"v": 1, "timeout_ms": 5})
+    assert client_request.encode_header(timeout_ms=5, id=None) == pack({"v": 2, "timeout_ms": 5})
 
 
 def test_a_nil_header_field_means_its_default() -> None:
@@ -168,8 +168,8 @@ def test_a_duration_may_be_zero_or_very_long(timeout_ms: float, timeout_s: float
 @pytest.mark.parametrize(
     ("fields", "error"),
     [
-        ({"v": 2}, "the protocol version 'v' must be 1"),
-        ({"v": 0}, "the protocol version 'v' must be 1"),
+        ({"v": 3}, "the protocol version 'v' must be 1 or 2"),
+        ({"v": 0}, "the protocol version 'v' must be 1 or 2"),
         ({"v": True}, "v must be of type int"),
         ({"v": "1"}, "v must be of type int"),
         ({"v": 1.0}, "v must be of type int"),

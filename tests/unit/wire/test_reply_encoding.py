@@ -172,12 +172,12 @@ def test_a_hello_is_answered_with_the_run_id_and_its_own_id() -> None:
     welcome = reply_encoding.encode_welcome("cafe", b"x")
     assert msgpack.unpackb(welcome) == {
         "status": 200,
-        "body": {"life": "cafe", "items": True, "raw": True, "chunks": True, "calls": True},
+        "body": {"life": "cafe", "items": True, "tags": True, "chunks": True, "calls": True},
         "id": b"x",
     }
     fields = {
         "status": 200,
-        "body": {"life": "cafe", "items": True, "raw": True, "chunks": True, "calls": True},
+        "body": {"life": "cafe", "items": True, "tags": True, "chunks": True, "calls": True},
     }
     assert msgpack.unpackb(reply_encoding.encode_welcome("cafe", None)) == fields
     assert read_welcome(welcome).cluster_run_id == "cafe"
@@ -188,7 +188,7 @@ def test_the_answer_to_a_hello_includes_max_body() -> None:
     assert msgpack.unpackb(welcome)["body"] == {
         "life": "cafe",
         "items": True,
-        "raw": True,
+        "tags": True,
         "chunks": True,
         "calls": True,
         "max_body": 1000,

@@ -42,6 +42,7 @@ def tasks(expires_at):
         asks_idle=st.just(False),
         asks_description=st.just(False),
         move_on_s=st.none(),
+        is_flattened=st.just(False),
         wants_time=st.just(False),
         stream=st.none(),
         route=st.none() | NAMES,

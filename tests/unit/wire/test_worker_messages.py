@@ -35,8 +35,21 @@ def test_an_invalid_count_of_declined_attempts_is_a_wire_error(declined: object)
 
 def test_a_task_for_a_worker_elsewhere_has_no_instant() -> None:
     frames = worker_messages.encode_task(Task(PAYLOAD, "r-7", 1, 0.0004))
-    assert msgpack.unpackb(frames[0]) == {"id": "r-7", "attempt": 1, "remaining_ms": 0}
+    assert msgpack.unpackb(frames[0]) == {
+        "id": "r-7",
+        "attempt": 1,
+        "remaining_ms": 0,
+        "plain": True,
+    }
     assert worker_messages.decode_task(frames) == Task(PAYLOAD, "r-7", 1, 0.0)
+
+
+def test_a_request_that_has_lost_its_types_is_refused() -> None:
+    task = Task(PAYLOAD, "r-7", 1, 1.0, is_flattened=True)
+    with pytest.raises(WireError, match="set probe = true"):
+        worker_messages.decode_task(worker_messages.encode_task(task))
+    with pytest.raises(WireError, match="set probe = true"):
+        worker_messages.decode_batch(worker_messages.encode_batch([task, task]))
 
 
 def test_a_lone_frame_is_a_payload() -> None:
@@ -51,7 +64,7 @@ def test_a_ping_is_a_ping_and_its_reply_is_not_empty() -> None:
     )
 
 
-FIELDS = {"id": "r-7", "attempt": 2, "remaining_ms": 1500, "expires_at": 1001.25}
+FIELDS = {"id": "r-7", "attempt": 2, "remaining_ms": 1500, "expires_at": 1001.25, "plain": True}
 
 
 @pytest.mark.parametrize(
@@ -67,6 +80,7 @@ FIELDS = {"id": "r-7", "attempt": 2, "remaining_ms": 1500, "expires_at": 1001.25
         ({"op": None, "new": 1}, Task(PAYLOAD, "r-7", 2, 1.5, 1001.25)),
         ({"op": "ping"}, Task(PAYLOAD, "r-7", 2, 1.5, 1001.25, is_ping=True)),
         ({"tell": True}, Task(PAYLOAD, "r-7", 2, 1.5, 1001.25, wants_time=True)),
+        ({"plain": None}, Task(PAYLOAD, "r-7", 2, 1.5, 1001.25, is_for_python=True)),
         ({"tell": 1}, Task(PAYLOAD, "r-7", 2, 1.5, 1001.25)),
     ],
 )

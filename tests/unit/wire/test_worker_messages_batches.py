@@ -58,7 +58,10 @@ OUR_HEADERS = [("r-1", 1, 1.5, 1001.25), ("r-2", 3, 0.0004, 1002.5)]
 
 def test_a_batch_arrives_as_it_was_sent() -> None:
     frames = batch_frames(HEADERS, [b"\x01", b"\x02"])
-    assert msgpack.unpackb(frames[0]) == {"batch": [["r-1", 1, 1500, None], ["r-2", 3, 0, None]]}
+    assert msgpack.unpackb(frames[0]) == {
+        "batch": [["r-1", 1, 1500, None], ["r-2", 3, 0, None]],
+        "plain": [True, True],
+    }
     assert worker_messages.decode_batch(frames) == [
         Task(b"\x01", "r-1", 1, 1.5),
         Task(b"\x02", "r-2", 3, 0.0),

@@ -74,11 +74,10 @@ def test_a_validation_error_of_the_handler_itself_stays_its_error(shapes):
         shapes.call.faulty(1)
 
 
-def test_many_problems_give_a_short_error():
+def test_only_the_first_wrong_item_of_a_list_is_named():
     with Cluster(f"{MODULE}:Models", workers=0) as cluster:
         error = cluster.send({"name": "a", "children": [{}] * 500}, route="tree").error
-    assert error.startswith("children.0.name: Field required; ")
-    assert error.endswith("children.9.name: Field required; and 490 more")
+    assert error == "children.0.name: Field required"
 
 
 @pytest.mark.slow
