@@ -5,13 +5,12 @@ The tag of such a class has its family, the name under which it is or could be r
 module, its qualified name if that differs, and for a class with fields the names of its bases.
 """
 
-import dataclasses
 import sys
 from collections.abc import Callable, Mapping
+from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import cache, lru_cache, partial
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 from balancer.process.running_program import script_globals
@@ -44,7 +43,7 @@ def row_for(cls: type) -> Row | None:
         return _row("named", cls, lambda value, _: ([*value],))
     if models.is_model(cls):
         return _row("fields", cls, models.write_model)
-    if not dataclasses.is_dataclass(cls):
+    if not is_dataclass(cls):
         return None
     if issubclass(cls, Mapping):
         return _row("fields", cls, lambda value, _: (dict(value.items()),))
@@ -68,7 +67,7 @@ def _bases_of(cls: type) -> list[str]:
 def has_fields(cls: type) -> bool:
     """Return True for a dataclass, and for any model but pydantic's own base classes."""
     is_model = models.is_model(cls) and cls.__name__ not in ("BaseModel", "RootModel")
-    return is_model or dataclasses.is_dataclass(cls)
+    return is_model or is_dataclass(cls)
 
 
 def short_name(path: str) -> str:
@@ -93,25 +92,24 @@ def _write_encoded(encode: Callable[[Any], Any], value: Any, writer: Writer) -> 
     return (encoded(encode, value),)
 
 
-def _write_enum(value: Enum, writer: Writer) -> tuple[Any]:
+def _write_enum(value: Enum, writer: Writer) -> tuple[Any, Any]:
     cls = type(value)
     if "<locals>" in cls.__qualname__ and cls not in registry.by_class and not writer.is_plain:
         raise refusal_of(value, "no receiver can find its class: define it outside the function")
-    return (value._value_,)
+    return value._value_, value._name_
 
 
 def _write_fields(names: list[str], value: Any, _: Any) -> tuple[dict[str, Any]]:
-    fields = {}
+    values = {}
     for name in names:  # before Python 3.12, a comprehension is slower
-        fields[name] = getattr(value, name)
-    return (fields,)
+        values[name] = getattr(value, name)
+    return (values,)
 
 
 @lru_cache(1024)
 def _layout(cls: Any) -> tuple[list[str], set[str]]:
     """Return the names of a dataclass's fields, and of those that ``__init__`` does not take."""
-    fields = dataclasses.fields(cls)
-    return [one.name for one in fields], {one.name for one in fields if not one.init}
+    return [one.name for one in fields(cls)], {one.name for one in fields(cls) if not one.init}
 
 
 # --- reading --------------------------------------------------------------------------------------
@@ -139,7 +137,7 @@ def _loaded_class(name: str, module: str, path: str) -> Any:
     names = script_globals() if module == _script_name() else getattr(found, "__dict__", {})
     for step in path.split("."):
         found = names.get(step)
-        names = vars(found) if issubclass(type(found), type | ModuleType) else {}
+        names = vars(found) if issubclass(type(found), type) else {}
     return found if issubclass(type(found), type) else object
 
 
@@ -150,7 +148,8 @@ def _object_reader(_: Any, name: str, *details: Any) -> Read:
 
 def _enum_reader(reader: Any, name: str, module: str, path: str, _: Any) -> Read:
     if issubclass(cls := _loaded_class(name, module, path), Enum):
-        return lambda _, value: cls(value)
+        # The value may have changed its type on the way, and a combination of flags has no member.
+        return lambda _, value, member: cls[member] if member in cls.__members__ else cls(value)
     if reader.is_request and reader.models is None:
         raise WireError(
             f"the worker has not loaded the enum {module}.{path}; import it at the top of the "
@@ -178,8 +177,7 @@ def _fields_reader(reader: Any, name: str, module: str, path: str, bases: list[s
             module, path, bases = module_of(cls), cls.__qualname__, _bases_of(cls)
         if (read := reader.models.reader_for(module, path, bases)) is not None:
             return read  # type: ignore[no-any-return]
-    is_known = dataclasses.is_dataclass(cls)
-    return partial(_read_dataclass, cls, *_layout(cls)) if is_known else first_part
+    return partial(_read_dataclass, cls, *_layout(cls)) if is_dataclass(cls) else first_part
 
 
 def _read_dataclass(cls: type, names: list[str], later: set[str], _: Any, sent: Any) -> Any:

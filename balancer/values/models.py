@@ -41,37 +41,43 @@ def nodes_of(schema: Any) -> Iterator[dict[str, Any]]:
 
 
 @lru_cache(1024)
-def _traits_of(cls: Any) -> tuple[bool, bool]:
-    """Return whether a model's dump may differ from its own values, and whether a field may hold an
-    object of any class."""
+def _traits_of(cls: Any) -> tuple[bool, bool, list[type]]:
+    """Return whether a model's dump may differ from its own values, whether a field may hold an
+    object that cannot be sent, and the classes of the models and dataclasses inside it."""
     nodes = [*nodes_of(cls.__pydantic_core_schema__)]
     is_overridden = not cls.model_dump.__module__.startswith("pydantic.")
     has_own_dump = is_overridden or any(node.get(key) for node in nodes for key in _OWN_DUMP)
-    return has_own_dump, any(node.get("type") in ("any", "set", "generator") for node in nodes)
+    is_open = any(node.get("type") in ("any", "set", "generator", "fraction") for node in nodes)
+    classes = [one.get("cls", cls) for one in nodes if one.get("type") in ("model", "dataclass")]
+    return has_own_dump, has_own_dump or is_open, [one for one in classes if one is not cls]
 
 
 def write_model(model: Any, writer: Writer) -> tuple[Any, ...]:
     cls: Any = type(model)
-    has_own_dump, is_open = _traits_of(cls)
+    has_own_dump, is_open, classes = _traits_of(cls)
     if not writer.is_request:
-        needs_check = has_own_dump or is_open
-        return (_dump(model, writer) if needs_check else encoded(cls.model_dump, model),)
+        return (_dump(model, writer) if is_open else encoded(cls.model_dump, model),)
     unset = [*cls.__pydantic_fields__.keys() - model.__pydantic_fields_set__]
     own = own_values(model, writer)
+    # A dump leaves out the fields that a subclass adds to the declared class of a field.
+    has_own_dump = has_own_dump or any(map(type.__subclasses__, classes))
     return (_dump(model, writer), unset, own) if has_own_dump else (own, unset)
 
 
 def own_values(value: Any, writer: Writer) -> dict[str, Any]:
-    """Return the fields of a model or a dataclass. One that cannot be sent has its dumped value."""
+    """Return the fields of a model or a dataclass. One that cannot be sent has its dumped value,
+    or is left out if the model excludes it."""
     cls: Any = type(value)
     if not is_model(cls):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(cls)}
     own: dict[str, Any] = value.__dict__ | (value.__pydantic_extra__ or {})
     for name in value.__dict__.keys() - cls.__pydantic_fields__.keys():  # a cached property
         del own[name]
-    if _traits_of(cls)[0] and (odd := [name for name in own if not _can_send(own[name], writer)]):
+    if _traits_of(cls)[1] and (odd := [name for name in own if not _can_send(own[name], writer)]):
         dump = _dump(value, writer, by_alias=False)
         dumped = {"root": dump} if cls.__pydantic_root_model__ else dump
+        excluded = {name for name, field in cls.__pydantic_fields__.items() if field.exclude}
+        own = {name: own[name] for name in own if name not in excluded.intersection(odd)}
         own |= {name: dumped[name] for name in odd if name in dumped}
     return own
 

@@ -51,7 +51,6 @@ def library(name: str) -> Any:
     """Return NumPy, pandas or pyarrow, or None if it is not installed."""
     with suppress(ImportError):
         return import_module(name)
-    return None
 
 
 def as_tuple(_: Any, items: Any, *details: Any) -> tuple[Any, ...]:

@@ -23,6 +23,7 @@ from balancer.wire.encoding import WireError
 CONFIG = pydantic.ConfigDict(arbitrary_types_allowed=True)
 """The configuration for pydantic. It allows annotations with classes that pydantic does not know,
 such as arrays. An argument must then be an instance of that class."""
+_SEND_A_DICT = "send the input as a dict"
 _COLLECTIONS = ("list", "tuple", "set", "frozenset", "dict")
 
 
@@ -37,10 +38,19 @@ def failing_fast(schema: Any) -> SchemaValidator:
             return part
         kind = part.get("type")
         part = {key: one if key == "default" == kind else copy(one) for key, one in part.items()}
+        if kind == "dataclass" and _has_further_rules(part):
+            return part | {"revalidate_instances": "always"}
         return part | {"fail_fast": True} if kind in _COLLECTIONS else part
 
     # Without the private option, each model inside the schema would keep its own validator.
     return SchemaValidator(copy(schema), _use_prebuilt=False)
+
+
+def _has_further_rules(node: dict[str, Any]) -> bool:
+    """Return True if a dataclass has type arguments, or limits from the model around it. ``Models``
+    validates only against the bare class."""
+    limits = [key for key in node.get("config", ()) if key.startswith(("str", "allow_inf_nan"))]
+    return bool(limits or node.get("generic_origin"))
 
 
 class Models:
@@ -65,7 +75,9 @@ class Models:
         annotations name neither that class nor a base, so that the object stands for a dict."""
         found = [*self._by_name.get(short_name(path), ())]
         if len(found) > 1:
-            found = [one for one in found if (module_of(one), one.__qualname__) == (module, path)]
+            named = {(module_of(one), one.__qualname__): one for one in found}
+            exact = named.get((module, path)) or named.get((module, path.partition("[")[0]))
+            found = [exact] if exact else []
         if len(found) == 1:
             return partial(_validated, found[0])
         if not self._by_name.keys().isdisjoint([short_name(path), *bases]):
@@ -89,7 +101,11 @@ def _validator_of(cls: Any) -> tuple[SchemaValidator, bool, dict[str, Any]]:
         for node in nodes_of(schema)
     )
     fields = getattr(cls, "__pydantic_fields__", {})
-    return failing_fast(schema), may_change, {name: one.default for name, one in fields.items()}
+    defaults = {
+        name: one.default_factory() if one.default_factory in (list, dict, set) else one.default
+        for name, one in fields.items()
+    }
+    return failing_fast(schema), may_change, defaults
 
 
 def _validated(cls: Any, _: Any, dump: Any, unset: Any = (), own: Any = None) -> Any:
@@ -131,7 +147,9 @@ def _attempt(
             path = ".".join([cls.__name__, *map(excerpt, place)])
             problems[place[0] if place else ""] = f"{path}: {one['msg']}"
         return None, problems
-    problem = "validation would convert this field again; send the input as a dict"
+    except Exception as error:  # for example, a validator expects a dict in place of an inner model
+        return None, {"": f"validating {cls.__name__} raised {error!r:.150}; {_SEND_A_DICT}"}
+    problem = f"validation would convert this field again; {_SEND_A_DICT}"
     return value, {
         name: f"{cls.__name__}.{name}: {problem}"
         for name, one in (own_values(value, Writer(True)) if before else {}).items()

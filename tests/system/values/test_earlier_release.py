@@ -20,7 +20,7 @@ from tests.faults.fuzz.guided.fuzz_tables import table_of
 from tests.faults.fuzz.guided.inputs import Choices
 from tests.support.processes import PROJECT, running
 from tests.support.values.plain_forms import plain_form
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.exhaustive
 
@@ -103,13 +103,11 @@ def test_an_earlier_client_gets_errors_for_values_with_types(release):
 def test_an_earlier_cluster_refuses_this_client(release, tmp_path):
     address = f"ipc://{tmp_path}/clients"
     command = [sys.executable, "-m", "balancer", "jobs:show", "-w", "1", "--bind", address]
-    with (
-        running([*command, "--runtime-dir", tmp_path / "run"], **release),
-        Client(address) as client,
-        pytest.raises(ClusterError, match="protocol version"),
-    ):
-        wait_until((tmp_path / "clients").exists)
-        client.call(1, timeout=PATIENCE_S)
+    command += "--name", f"earlier-{os.getpid()}"
+    with running(command, **release), Client(address) as client:
+        reply = client.send(1, timeout=PATIENCE_S)
+    assert reply.status == 400
+    assert "the protocol version 'v' must be 1" in reply.error
 
 
 def test_an_earlier_worker_refuses_a_value_that_has_lost_its_types(release, tmp_path):

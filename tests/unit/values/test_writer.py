@@ -20,7 +20,9 @@ from tests.unit.values.sending import Unregistered, sent
 
 Point = namedtuple("Point", "x y")
 Level = IntEnum("Level", "LOW HIGH")
+Paper = Enum("Paper", {"SMALL": Unregistered(1)})
 MORE_PAIRS = [
+    (Paper.SMALL, {"part": 1}),
     ((1, (), [(2,)]), [1, [], [[2]]]),
     (Point(1, Level.HIGH), [1, 2]),
     (Counter("aab"), {"a": 2, "b": 1}),

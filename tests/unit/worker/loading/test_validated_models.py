@@ -6,7 +6,8 @@ import tracemalloc
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import date
-from typing import Annotated, Generic, TypeVar
+from fractions import Fraction
+from typing import Annotated, Any, Generic, TypeVar
 
 import pydantic
 import pytest
@@ -60,6 +61,17 @@ class Page(BaseModel, Generic[Item]):
     items: list[Item]
 
 
+class Holder(BaseModel):
+    entry: Entry
+    share: Fraction = Fraction(1, 3)
+    tags: set[str] = Field(default_factory=list)
+
+
+@dataclass
+class Box(Generic[Item]):
+    content: Item
+
+
 class Cents(BaseModel):
     amount: Annotated[int, AfterValidator(lambda euros: 100 * euros)]
 
@@ -98,6 +110,7 @@ MODELS = [
     Strict(pair=(1, date.min), default=Inner(N=2)),
     Rich(url="https://shop.example", address="10.0.0.1", blob="aGk=", hidden=4, inner=INNERS),
     RootModel[list[Inner]]([Inner(N=4)]),
+    Holder(entry=Sub(N=2)),
     Page[list[Inner]](items=[[Inner(N=4)]]),
 ]
 
@@ -152,6 +165,18 @@ def test_a_registered_dataclass_is_validated_whatever_its_tag_says(path):
     payload = written_by_hand(tagged(f"fields\0Crate\0any\0{path}", {"width": "x"}))
     with pytest.raises(WireError, match="valid integer"):
         unpack_value(payload, True, models_of(Crate))
+
+
+def test_the_type_arguments_of_a_dataclass_are_checked():
+    def unpack(box: Box[int]): ...
+
+    with pytest.raises(BadRequest, match="valid integer"):
+        argument_validator(unpack, unpacks=False)(validated(Box("a"), Box[int]))
+
+
+def test_an_excluded_field_that_cannot_be_sent_stays_behind():
+    model = pydantic.create_model("Job", lock=(Any, Field(None, exclude=True)))
+    assert validated(model(lock=object())) == model()
 
 
 def test_a_secret_reaches_only_a_python_worker():
