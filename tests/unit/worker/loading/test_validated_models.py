@@ -64,7 +64,7 @@ class Page(BaseModel, Generic[Item]):
 class Holder(BaseModel):
     entry: Entry
     share: Fraction = Fraction(1, 3)
-    tags: set[str] = Field(default_factory=list)
+    tags: list[str] = Field(default_factory=list, min_length=1)
 
 
 @dataclass
