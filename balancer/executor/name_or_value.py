@@ -6,6 +6,7 @@ pickled *by value* travels with its code, which needs cloudpickle.
 
 import copyreg
 from collections.abc import Mapping
+from functools import partial
 from types import MethodType
 from typing import Any, Never
 
@@ -14,11 +15,13 @@ from balancer.executor.pickling import (
     MAIN_NAMES,
     PROTOCOL,
     NamePickler,
+    Parts,
     Reducers,
     has_cloudpickle,
     has_name,
+    message_of,
+    parts_of,
     reducers_of_multiprocessing,
-    to_message,
 )
 
 
@@ -44,26 +47,30 @@ class Sender:
         return True
 
     def dumps(self, value: Any) -> Message:
+        return message_of(self.pickled(value))
+
+    def pickled(self, value: Any, references: Any = None) -> Parts:
+        """Pickle a value. For a call, ``references`` is its ``References``."""
         if not self.is_for_joblib:
             try:
-                return to_message(self.by_name, value)
+                return parts_of(partial(self.by_name, references), value)
             except Exception:
                 if not has_cloudpickle():
                     raise
         elif _loky().get_loky_pickler_name() not in ("cloudpickle", "pickle"):  # such as dill
-            return bytes(_loky().dumps(value, self.reducers))
-        return to_message(self.by_value, value)
+            return [[bytes(_loky().dumps(value, self.reducers))]]
+        return parts_of(partial(self.by_value, references), value)
 
-    def by_name(self, file: Any, take_buffer: Any) -> Any:
+    def by_name(self, references: Any, file: Any, take_buffer: Any) -> Any:
         pickler = NamePickler(file, PROTOCOL, True, take_buffer)
-        pickler.sender = self
+        pickler.sender, pickler.references = self, references
         if self.is_for_joblib or self.is_remote:
             pickler.dispatch_table = self.dispatch_table(copyreg.dispatch_table)
         else:
             pickler.dispatch_table.update(self.reducers)
         return pickler
 
-    def by_value(self, file: Any, take_buffer: Any) -> Any:
+    def by_value(self, references: Any, file: Any, take_buffer: Any) -> Any:
         from balancer.executor.value_pickler import ValuePickler
 
         return ValuePickler(file, take_buffer, self)

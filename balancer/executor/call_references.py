@@ -1,0 +1,82 @@
+"""Note what the pickle of a call refers to and does not contain: the function of its ``map``, its
+handles (see ``pickled_calls.py``), and modules that workers import."""
+
+import sys
+from collections.abc import Container
+from types import ModuleType
+from typing import Any
+
+from balancer.executor.initializer_globals import is_own
+from balancer.executor.loaded_calls import handle_at, object_of_map
+from balancer.executor.pickled_calls import MapFunction
+from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, equals_only_itself
+
+RELOADED = (
+    "the module {!r} was reloaded, but the Executor's workers may still have its old code: make a "
+    "new Executor"
+)
+_WITH_HANDLES = ("socket", "multiprocessing.connection", "torch")
+
+
+class Imports:
+    """The modules as they were when workers could first import them. A reload gives a module a new
+    ``__spec__``."""
+
+    def __init__(self) -> None:
+        self._specs = {name: _spec_of(module) for name, module in sys.modules.copy().items()}
+
+    def refuse_reloaded(self, name: Any) -> None:
+        spec = _spec_of(sys.modules.get(name))
+        if (
+            self._specs.setdefault(name, spec) is not spec
+            and name not in MAIN_NAMES
+            and is_own(name)
+        ):
+            raise RuntimeError(RELOADED.format(name))
+
+
+def _spec_of(module: Any) -> Any:
+    """Return a module's spec. ``getattr`` would make a lazy module load."""
+    is_module = issubclass(type(module), ModuleType)
+    return object.__getattribute__(module, "__dict__").get("__spec__") if is_module else None
+
+
+class References:
+    """The references of one pickle. A pickler asks ``reduce`` about each object first."""
+
+    is_by_value = False
+    objects: list[Any] | None = None
+    """For the function of a ``map``: the objects in it that equal only themselves."""
+    unlisted: Container[int] = ()
+    """The ids of objects that must not be among ``objects``."""
+
+    def __init__(self, imports: Imports, function: MapFunction | None, is_remote: bool) -> None:
+        self._imports, self._function, self._is_remote = imports, function, is_remote
+        self.handles = [*function.handles] if function else []
+
+    def begin_by_value(self) -> None:
+        """Forget what the attempt to pickle by name has found."""
+        self.is_by_value = True
+        del self.handles[len(self._function.handles) if self._function else 0 :]
+        if self.objects:
+            self.objects.clear()
+
+    def reduce(self, value: Any, reducers: Container[type]) -> Any:
+        """Return how to pickle a reference to the value, or None if the pickle must contain it."""
+        function, kind = self._function, type(value)
+        if function and (place := function.places.get(id(value))) is not None:
+            return object_of_map, (function.token, place)
+        if (
+            self.objects is not None
+            and equals_only_itself(value)
+            and id(value) not in self.unlisted
+        ):
+            self.objects.append(value)
+        if issubclass(kind, DEFINITIONS):
+            self._imports.refuse_reloaded(value.__module__)
+        elif kind is ModuleType:
+            self._imports.refuse_reloaded(value.__name__)
+        elif kind in reducers and kind.__module__.startswith(_WITH_HANDLES) and not self._is_remote:
+            self.handles.append(value)
+            return handle_at, (len(self.handles) - 1,)
+        return None

@@ -1,0 +1,153 @@
+"""Find the globals that an Executor's initializer uses, and notice when they change.
+
+Only what the initializer has set lives on in a worker. So the program notes what it does to these
+globals after the Executor's first call, and each worker what its initializer has done to them. A
+data attribute of a class counts as a global, whose *owner* is that class instead of a module.
+"""
+
+import dis
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from enum import Enum, auto
+from functools import partial
+from types import CodeType, FunctionType, MethodType, ModuleType, NoneType
+from typing import Any
+
+from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, CachedFunction, digest
+
+Owner = str | type
+Key = tuple[Owner, str]
+_IMMUTABLE = (*DEFINITIONS, ModuleType, NoneType, int, float, str, bytes, Enum)
+
+
+class Change(Enum):
+    """What the program has done to a global. One that it has not touched has no such entry."""
+
+    ASSIGNED = auto()
+    IN_PLACE = auto()
+    LEFT_OUT = auto()
+    """It is unchanged and not sent, because the initializer assigns it or it cannot be pickled."""
+
+
+class InitializerGlobals:
+    """The globals that an initializer uses, as they are before it runs."""
+
+    def __init__(self, initializer: Any) -> None:
+        """``initializer`` is the function and its arguments, or None."""
+        self.homes: dict[Owner, Mapping[str, Any]] = {}
+        """All globals of each owner that the initializer reaches."""
+        self.before: dict[Key, Any] = {}
+        self._stored_by_code: set[Key] = set()
+        self._followed: set[int] = set()
+        function, arguments = initializer or (None, ())
+        for value in function, *arguments:
+            self._follow(value)
+        # An initializer may store its arguments by a name that its code does not show.
+        values = [*arguments, *(one for d in arguments if type(d) is dict for one in d.values())]
+        passed = {id(one) for one in values if not issubclass(type(one), _IMMUTABLE)}
+        self._ids = {key: id(value) for key, value in self.all_globals()}
+        self.before |= {key: value for key, value in self.all_globals() if id(value) in passed}
+        self.digests = {key: digest(value) for key, value in self.before.items()}
+        self.mutable = {
+            id(value): key
+            for key, value in self.before.items()
+            if not issubclass(type(value), _IMMUTABLE) and key not in self._stored_by_code
+        }
+        """The globals that the initializer may change in place, by the id of their objects."""
+        self._assigned: set[Key] = set()
+
+    def all_globals(self) -> Iterator[tuple[Key, Any]]:
+        for owner, home in self.homes.items():
+            yield from (((owner, name), value) for name, value in [*home.items()])
+
+    def is_assigned(self, key: Key, value: Any) -> bool:
+        return id(value) != self._ids.get(key)
+
+    def _follow(self, value: Any) -> None:
+        """Note the globals that a value's code uses, and those that their code uses in turn."""
+        if id(value) in self._followed:
+            return
+        self._followed.add(id(value))
+        kind = type(value)
+        if issubclass(kind, partial):
+            self._follow(value.func)
+        elif issubclass(kind, MethodType | staticmethod | classmethod):
+            self._follow(value.__func__)
+            self._follow(getattr(value, "__self__", None))
+        elif kind is CachedFunction and type(inner := value.__wrapped__) is FunctionType:
+            self._follow(inner)
+            if (module := module_of(inner)) in self.homes:  # a call fills its cache
+                self.before[module, inner.__name__] = inner.__globals__.setdefault(
+                    inner.__name__, value
+                )
+        elif kind is FunctionType:
+            self._follow_function(value)
+        elif not issubclass(kind, type):
+            self._follow(kind)
+        elif is_own(value.__module__):
+            self.homes[value] = vars(value)
+            self.before |= {(value, name): one for name, one in data_of(value).items()}
+            for member in *value.__bases__, *vars(value).values():
+                self._follow(member)
+
+    def _follow_function(self, function: FunctionType) -> None:
+        for cell in function.__closure__ or ():  # such as the function inside a decorator
+            with suppress(ValueError):
+                self._follow(cell.cell_contents)
+        if is_own(module := module_of(function)):
+            self.homes.setdefault(module, home := function.__globals__)
+            for step in _steps_on_globals(function.__code__):
+                if step.opname == "STORE_GLOBAL":
+                    self._stored_by_code.add((module, step.argval))
+                if step.argval in home:
+                    self.before[module, step.argval] = home[step.argval]
+                    self._follow(home[step.argval])
+
+    def changes(self, owner: Owner, values: Mapping[str, Any]) -> dict[str, Change]:
+        """Return what the program has done to these globals, which it is about to send."""
+        found = {}
+        for name, value in values.items() if owner in self.homes else ():
+            key = owner, name
+            if key in self._assigned or self.is_assigned(key, value):
+                self._assigned.add(key)
+                found[name] = Change.ASSIGNED
+            elif key in self.digests and digest(value) != self.digests[key]:
+                found[name] = Change.IN_PLACE
+            elif key in self._stored_by_code or self.digests.get(key) == b"":
+                found[name] = Change.LEFT_OUT
+        return found
+
+
+def module_of(function: FunctionType) -> str:
+    name = str(function.__globals__.get("__name__"))
+    return "__main__" if name in MAIN_NAMES else name
+
+
+def is_own(module: str) -> bool:
+    """Return True unless the module is of the standard library or of an installed package."""
+    path = getattr(sys.modules.get(module), "__file__", None) or ""
+    is_library = "-packages/" in path or str(module).partition(".")[0] in sys.stdlib_module_names
+    return module in MAIN_NAMES or not (is_library or str(module).startswith("balancer."))
+
+
+def data_of(kind: type) -> dict[str, Any]:
+    """Return the attributes of a class, except its methods, its other descriptors and those that
+    Python keeps there."""
+    found = [one for one in [*vars(kind).items()] if not one[0].startswith(("__", "_abc_"))]
+    return {name: value for name, value in found if not hasattr(type(value), "__get__")}
+
+
+def _steps_on_globals(code: CodeType) -> Iterator[dis.Instruction]:
+    yield from (one for one in dis.get_instructions(code) if one.opname.endswith("_GLOBAL"))
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _steps_on_globals(constant)
+
+
+def names_in(code: CodeType) -> Iterator[str]:
+    """Yield the names of the globals and attributes that a function uses."""
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from names_in(constant)
