@@ -11,6 +11,10 @@ from typing import Any
 
 from balancer.executor.on_dask.annotations import Annotations
 
+NOWHERE = frozenset({"a-fit-machine"})
+"""A name that no machine has. A call that is restricted to it waits, and Dask's autoscaling sees
+that call."""
+
 
 @dataclass
 class Placement:
@@ -22,21 +26,23 @@ class Placement:
     """The machines that cannot start workers."""
     suspects: set[str] = field(default_factory=set)
     """The machines whose latest call has crashed or timed out."""
+    has_run_call: bool = False
+    """True once a call has returned or raised, which shows that the program's workers can start."""
 
     def choose(self, annotations: Annotations, avoided: str = "") -> frozenset[str]:
         """Return the machines to which a call is restricted. For a last retry, ``avoided`` is the
-        machine of the earlier attempts. It is chosen only if there is no other. The result is empty
-        if there is no machine to avoid, or if no fit machine satisfies the annotations."""
+        machine of the earlier attempts. It is chosen only if no other takes calls now. The result
+        is empty if there is no machine to avoid, or if none satisfies the annotations. If only
+        unfit ones do, it is NOWHERE, or empty before any call has run."""
         if not avoided and self.unfit.isdisjoint(self.present):
             return frozenset()
-        others = frozenset(
-            address
-            for address in self.present.keys() - self.unfit - {avoided}
-            if _satisfies(address, self.present[address], annotations.values)
-        )
+        present = self.present
+        allowed = {one for one in present if _satisfies(one, present[one], annotations.values)}
+        fit = frozenset(allowed - self.unfit)
         if avoided:
+            others = (fit - {avoided}) & {one for one in fit if present[one]["status"] == "running"}
             return others - self.suspects or others or self.choose(annotations)
-        return others
+        return NOWHERE if allowed and not fit and self.has_run_call else fit
 
 
 def _satisfies(address: str, machine: dict[str, Any], annotations: dict[str, Any]) -> bool:

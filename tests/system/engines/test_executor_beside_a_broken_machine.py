@@ -8,7 +8,7 @@ from threading import Thread
 
 import dask
 import pytest
-from distributed import Client
+from distributed import Client, Status
 from joblib import Parallel, delayed, parallel_config
 
 import balancer.joblib_backend  # noqa: F401
@@ -117,6 +117,39 @@ def test_the_calls_fail_if_an_unfit_machine_is_the_first_to_arrive(tmp_path):
         calls = [executor.submit(machine) for _ in range(3)]
         start(site, "bad")
         assert all("no driver" in str(call.exception(PATIENCE_S)) for call in calls)
+
+
+def test_once_a_call_has_run_the_calls_wait_for_a_fit_machine(tmp_path, caplog):
+    with dask_site(tmp_path) as site, Executor(on=site.on, **UNFIT) as executor:
+        job = start(site, "first")
+        assert executor.submit(machine).result(PATIENCE_S) == "first"
+        end_job(job, signal.SIGKILL)
+        start(site, "bad")
+        calls = [executor.submit(machine) for _ in range(3)]
+        wait_until(lambda: "only unfit workers" in caplog.text or calls[0].done())
+        start(site, "next")
+        assert [call.result(PATIENCE_S) for call in calls] == ["next"] * 3
+
+
+def test_the_last_retry_does_not_wait_for_a_paused_machine(tmp_path, record):
+    def pause(dask_worker):
+        dask_worker.memory_manager.memory_pause_fraction = False  # or Dask would resume it
+        dask_worker.status = Status.paused
+
+    def is_paused(dask_scheduler):
+        return not dask_scheduler.running
+
+    with dask_site(tmp_path) as site, Client(site.on, set_as_default=False) as client:
+        start(site, "paused")
+        client.run(pause)
+        wait_until(lambda: client.run_on_scheduler(is_paused))
+        start(site, "free")
+        executor = Executor(on=site.on, retries=2)
+        try:
+            assert executor.submit(fail_at_first, record, 2, "crash").result(PATIENCE_S) == "good"
+        finally:
+            executor.kill_workers()
+    assert record.read_text().split() == ["free"] * 3
 
 
 @pytest.mark.parametrize("retries", [2, pytest.param(5, marks=pytest.mark.exhaustive)])

@@ -5,13 +5,13 @@ import pickle
 import pytest
 
 from balancer.executor.on_dask.annotations import NO_ANNOTATIONS, Annotations
-from balancer.executor.on_dask.placement import Placement
+from balancer.executor.on_dask.placement import NOWHERE, Placement
 
 A, B, C = (f"tcp://{host}:1" for host in "abc")
 PRESENT = {
-    A: {"name": 0, "host": "a", "resources": {"GPU": 2}},
-    B: {"name": "second", "host": "b", "resources": {"GPU": 1}},
-    C: {"name": 2, "host": "c", "resources": {}},
+    A: {"name": 0, "host": "a", "resources": {"GPU": 2}, "status": "running"},
+    B: {"name": "second", "host": "b", "resources": {"GPU": 1}, "status": "running"},
+    C: {"name": 2, "host": "c", "resources": {}, "status": "running"},
 }
 
 
@@ -43,3 +43,15 @@ def test_a_call_gets_the_fit_machines_that_its_annotations_allow(values, chosen)
 )
 def test_a_last_retry_prefers_another_machine_without_a_recent_crash(unfit, suspects, chosen):
     assert Placement(PRESENT, {*unfit}, {*suspects}).choose(NO_ANNOTATIONS, avoided=A) == chosen
+
+
+@pytest.mark.parametrize(("unfit", "chosen"), [([], {C}), ([C], {A, B})])
+def test_a_last_retry_is_never_restricted_to_a_paused_machine(unfit, chosen):
+    present = PRESENT | {B: PRESENT[B] | {"status": "paused"}}
+    assert Placement(present, {*unfit}, {C}).choose(NO_ANNOTATIONS, avoided=A) == chosen
+
+
+@pytest.mark.parametrize(("gpus", "chosen"), [(1, {B}), (2, NOWHERE), (3, set())])
+def test_once_a_call_has_run_a_call_for_which_all_machines_are_unfit_waits(gpus, chosen):
+    annotations = Annotations(pickle.dumps({"resources": {"GPU": gpus}}))
+    assert Placement(PRESENT, unfit={A}, has_run_call=True).choose(annotations) == chosen
