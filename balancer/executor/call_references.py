@@ -9,13 +9,12 @@ from typing import Any
 from balancer.executor.initializer_globals import is_own
 from balancer.executor.loaded_calls import handle_at, object_of_map
 from balancer.executor.pickled_calls import MapFunction
-from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, equals_only_itself
+from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, equals_only_itself, is_handle
 
 RELOADED = (
     "the module {!r} was reloaded, but the Executor's workers may still have its old code: make a "
     "new Executor"
 )
-_WITH_HANDLES = ("socket", "multiprocessing.connection", "torch")
 
 
 class Imports:
@@ -76,7 +75,7 @@ class References:
             self._imports.refuse_reloaded(value.__module__)
         elif kind is ModuleType:
             self._imports.refuse_reloaded(value.__name__)
-        elif kind in reducers and kind.__module__.startswith(_WITH_HANDLES) and not self._is_remote:
+        elif kind in reducers and is_handle(kind) and not self._is_remote:
             self.handles.append(value)
             return handle_at, (len(self.handles) - 1,)
         return None

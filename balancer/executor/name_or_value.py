@@ -16,6 +16,7 @@ from balancer.executor.pickling import (
     PROTOCOL,
     NamePickler,
     Parts,
+    PickleError,
     Reducers,
     has_cloudpickle,
     has_name,
@@ -54,7 +55,7 @@ class Sender:
         if not self.is_for_joblib:
             try:
                 return parts_of(partial(self.by_name, references), value)
-            except Exception:
+            except (PickleError, AttributeError, TypeError):
                 if not has_cloudpickle():
                     raise
         elif _loky().get_loky_pickler_name() not in ("cloudpickle", "pickle"):  # such as dill

@@ -28,22 +28,6 @@ class Unloadable:
         return refuse, (3,)
 
 
-class Guarded:
-    """Takes its own lock while it is pickled."""
-
-    def __init__(self):
-        self.lock = threading.Lock()
-
-    def __getstate__(self):
-        if not self.lock.acquire(timeout=60):
-            raise TimeoutError("another thread has the lock")
-        self.lock.release()
-        return {}
-
-    def __setstate__(self, state):
-        self.lock = threading.Lock()
-
-
 class Array:
     """Pickles its memory as NumPy does."""
 

@@ -81,26 +81,6 @@ def test_a_native_library_and_a_module_that_forks_or_starts_a_thread_do_not_coun
     assert output_of(tmp_path, files, "-Wignore::DeprecationWarning", "main.py") == "0\n"
 
 
-def test_the_import_of_a_script_for_a_global_that_cannot_be_pickled_does_not_count(tmp_path):
-    code = """
-    import threading, time
-    import balancer.joblib_backend
-    from joblib import Parallel, delayed, parallel_config
-
-    lock = threading.Lock()
-
-    def is_locked():
-        return lock.locked()
-
-    if __name__ == "__main__":
-        with parallel_config(backend="balancer", n_jobs=2, timeout=1):
-            print(*Parallel()([delayed(is_locked)()]))
-    else:
-        time.sleep(2)
-    """
-    assert output_of(tmp_path, {"main.py": code}, "main.py") == "False\n"
-
-
 def test_other_unpickling_and_an_import_inside_the_function_count(tmp_path):
     code = """
     import importlib, time

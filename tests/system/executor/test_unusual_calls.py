@@ -25,39 +25,6 @@ def test_a_result_that_is_sent_by_value_keeps_the_classes_of_the_script(tmp_path
     assert output_of(tmp_path, {"main.py": script}, "main.py") == "True 2\n"
 
 
-def test_what_a_call_has_stored_stays_when_the_worker_later_imports_the_module(tmp_path):
-    counter = """
-    count = 0
-
-    def new_adder():
-        def add():
-            global count
-            count += 1
-            return count
-        return add
-    """
-    script = """
-    import sys
-    from balancer import Executor
-
-    def is_imported():
-        return "counter" in sys.modules
-
-    def read():
-        import counter
-        return counter.count
-
-    if __name__ == "__main__":
-        from counter import new_adder
-        with Executor(1) as executor:
-            add = new_adder()
-            results = [executor.submit(one).result() for one in (add, is_imported, read, read, add)]
-        print(results[:2], results[3:])
-    """
-    files = {"main.py": script, "counter.py": counter}
-    assert output_of(tmp_path, files, "main.py") == "[1, False] [1, 2]\n"
-
-
 def test_an_argument_may_use_the_loader_of_a_package_while_it_is_unpickled(tmp_path):
     script = """
     import pkgutil

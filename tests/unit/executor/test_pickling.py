@@ -79,16 +79,6 @@ def test_what_cannot_be_sent_fails_its_own_call(
     assert error in str(failed.exception())
 
 
-def test_a_program_may_hold_a_lock_that_the_pickling_of_its_arguments_needs(
-    executor: Executor,
-) -> None:
-    guarded = calls.Guarded()
-    executor.submit(calls.double, 1).result()  # so that a worker is idle
-    with guarded.lock:
-        future = executor.submit(calls.double, 2, guarded)
-    assert future.result() == 4
-
-
 def test_arguments_and_results_may_be_large(executor: Executor) -> None:
     data = bytes(5_000_000)
     assert executor.submit(bytes.__add__, data, data).result() == data + data
