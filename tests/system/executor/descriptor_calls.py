@@ -4,7 +4,7 @@ They are not in the test's module, because each worker would then import pytest.
 """
 
 import os
-from multiprocessing.reduction import DupFd
+from multiprocessing.reduction import DupFd, register
 from pathlib import Path
 
 from tests.support.handlers import calls
@@ -16,8 +16,8 @@ class Tensor:
     def __init__(self, descriptor: int) -> None:
         self.descriptor = descriptor
 
-    def __reduce__(self):
-        return read_memory, (DupFd(self.descriptor),)
+
+register(Tensor, lambda tensor: (read_memory, (DupFd(tensor.descriptor),)))
 
 
 def read_memory(wrapper):
