@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum, auto
-from functools import partial
+from functools import lru_cache, partial
 from types import CodeType, FunctionType, MethodType, ModuleType, NoneType
 from typing import Any
 
@@ -25,6 +25,7 @@ class Change(Enum):
     """What the program has done to a global. One that it has not touched has no such entry."""
 
     ASSIGNED = auto()
+    """It has another object, or was deleted."""
     IN_PLACE = auto()
     LEFT_OUT = auto()
     """It is unchanged and not sent, because the initializer assigns it or it cannot be pickled."""
@@ -64,6 +65,12 @@ class InitializerGlobals:
     def is_assigned(self, key: Key, value: Any) -> bool:
         return id(value) != self._ids.get(key)
 
+    def classes_for(self, function: FunctionType) -> list[type]:
+        """Return the classes whose objects a function may find in the initializer's globals."""
+        keys = {(module_of(function), name) for name in globals_in(function.__code__)}
+        may_find = keys & {*self._stored_by_code, *self.mutable.values()}
+        return [one for one in self.homes if isinstance(one, type)] if may_find else []
+
     def _follow(self, value: Any) -> None:
         """Note the globals that a value's code uses, and those that their code uses in turn."""
         if id(value) in self._followed:
@@ -83,6 +90,8 @@ class InitializerGlobals:
                 )
         elif kind is FunctionType:
             self._follow_function(value)
+        elif kind is ModuleType and is_own(value.__name__):
+            self.homes.setdefault(value.__name__, vars(value))
         elif not issubclass(kind, type):
             self._follow(kind)
         elif is_own(value.__module__):
@@ -106,8 +115,11 @@ class InitializerGlobals:
 
     def changes(self, owner: Owner, values: Mapping[str, Any]) -> dict[str, Change]:
         """Return what the program has done to these globals, which it is about to send."""
-        found = {}
-        for name, value in values.items() if owner in self.homes else ():
+        if (home := self.homes.get(owner)) is None:
+            return {}
+        deleted = (name for one, name in self.before if one == owner and name not in home)
+        found = dict.fromkeys(deleted, Change.ASSIGNED)
+        for name, value in values.items():
             key = owner, name
             if key in self._assigned or self.is_assigned(key, value):
                 self._assigned.add(key)
@@ -143,6 +155,11 @@ def _steps_on_globals(code: CodeType) -> Iterator[dis.Instruction]:
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
             yield from _steps_on_globals(constant)
+
+
+@lru_cache(1024)
+def globals_in(code: CodeType) -> frozenset[str]:
+    return frozenset(step.argval for step in _steps_on_globals(code))
 
 
 def names_in(code: CodeType) -> Iterator[str]:

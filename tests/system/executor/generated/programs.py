@@ -19,9 +19,6 @@ class Kind(NamedTuple):
     new: str
     cells: tuple[str, str]
     can_change: bool = True
-    has_items: bool = False
-    """True for a dict or an object whose cells are two of its items."""
-    may_warn: bool = False
 
 
 DEEP = "[0][0][0][0][0]"
@@ -31,9 +28,8 @@ KINDS = {
     "row": Kind("[{0}, {1}]", ("row[0]", "row[1]")),
     "deep": Kind("[[[[[[{0}, {1}]]]]]]", (f"deep{DEEP}[0]", f"deep{DEEP}[1]")),
     "long": Kind("[0] * 3000 + [{0}, {1}] + [0] * 3000", ("long[3000]", "long[3001]")),
-    "huge": Kind("[0.5] * 150_000 + [{0}, {1}]", ("huge[-2]", "huge[-1]"), may_warn=True),
-    "table": Kind("dict(a={0}, b={1})", ("table['a']", "table['b']"), has_items=True),
-    "box": Kind("Box({0}, {1})", ("box.a", "box.b"), has_items=True, may_warn=True),
+    "table": Kind("dict(a={0}, b={1})", ("table['a']", "table['b']")),
+    "box": Kind("Box({0}, {1})", ("box.a", "box.b")),
     "Base.row": Kind("[{0}, {1}]", ("Child.row[0]", "Child.row[1]")),
 }
 TOP = """

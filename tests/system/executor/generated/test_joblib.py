@@ -61,12 +61,14 @@ LINES = {
 @st.composite
 def whole_programs(draw):
     """Return the steps of the initializer, and the later ones. What the initializer has stored is
-    kept, unlike with loky, so later steps may assign or read that global but not change it."""
+    kept, unlike with loky, and so is what a call assigns to that global. So later steps may read
+    it, and only the caller may assign it."""
     names = draw(st.lists(st.sampled_from(NAMES), min_size=3, max_size=4, unique=True))
     initializer = draw(steps(OF_INITIALIZER, ["by value"], max_size=2))
     later = draw(steps(names + OF_INITIALIZER, ["caller", "caller", *LINES], min_size=30))
-    is_allowed = lambda one: one.action != "change" and one.who != "saved"  # noqa: E731
-    return numbered(initializer, [one for one in later if one.name in names or is_allowed(one)])
+    allowed = [("caller", "set"), *((who, "read") for who in LINES if who != "saved")]
+    later = [one for one in later if one.name in names or (one.who, one.action) in allowed]
+    return numbered(initializer, later)
 
 
 def source_of(initializer, later):

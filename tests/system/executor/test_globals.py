@@ -1,0 +1,276 @@
+"""Which values of its globals a call gets, and when an Executor warns or refuses the call."""
+
+import re
+from textwrap import dedent, indent
+
+import pytest
+
+from balancer.executor.worker_globals import BOTH, HELD, SAME_NUMBERS
+from tests.system.executor.scripts import output_of
+
+pytestmark = pytest.mark.newest_python
+
+START = """
+def run(function, *args):
+    future = executor.submit(function, *args)
+    print(future.exception() or future.result(), flush=True)
+executor = balancer.Executor(1, initializer=globals().get("load"))
+"""
+
+
+def results_and_warnings(folder, top, body, *, has_guard=True):
+    """Return the lines that a script prints, and the globals that it is warned of."""
+    body = START + dedent(body)
+    body = 'if __name__ == "__main__":' + indent(body, "    ") if has_guard else body
+    output = output_of(folder, {"job.py": f"import balancer\n{dedent(top)}\n{body}"}, "job.py")
+    warning = r"each submit.* the global '(.*)', .* initializer\n"
+    return re.sub(warning, "", output).splitlines(), re.findall(warning, output)
+
+
+@pytest.mark.parametrize("has_guard", [True, False])
+def test_globals_and_arguments_that_are_only_read_share_their_objects(tmp_path, has_guard):
+    top = """
+        class Node: ...
+        nodes = [Node(), Node()]
+        ranks = {node: rank for rank, node in enumerate(nodes)}
+    """
+    body = """
+        for node in nodes * 2:
+            run(lambda given: (ranks[given], ranks[nodes[1]]), node)
+    """
+    seen = results_and_warnings(tmp_path, top, body, has_guard=has_guard)
+    assert seen == (["(0, 1)", "(1, 1)"] * 2, [])
+
+
+SQUARE = """
+import functools
+class Square:
+    side, _border = 1, None
+    @functools.cached_property
+    def area(self):
+        return self.side ** 2
+    def border(self):
+        self._border = self._border or 4 * self.side
+        return self._border
+square = Square()
+square.side = 1
+"""
+
+
+@pytest.mark.parametrize(("read", "results"), [("area", ["4", "9"]), ("border()", ["8", "12"])])
+def test_a_cache_in_an_object_is_dropped_when_the_program_changes_it(tmp_path, read, results):
+    body = f"for square.side in (2, 3):\n    run(lambda: square.{read})"
+    assert results_and_warnings(tmp_path, SQUARE, body) == (results, [])
+
+
+@pytest.mark.parametrize("has_guard", [True, False])
+def test_a_function_may_use_lazy_imports(tmp_path, has_guard):
+    (tmp_path / "prices.py").write_text("rates = {'tea': 1}")
+    top = "__lazy_modules__ = ['html', 'prices']\nimport html\nfrom prices import rates"
+    body = """
+        run(lambda: html.escape("<") + str(rates["tea"]))
+        rates["tea"] = 2
+        run(lambda: rates["tea"])
+    """
+    assert results_and_warnings(tmp_path, top, body, has_guard=has_guard) == (["&lt;1", "2"], [])
+
+
+def test_a_lazy_import_in_a_workers_later_call_gives_no_warning(tmp_path):
+    top = "__lazy_modules__ = ['statistics']\nimport statistics"
+    body = "run(abs, -1)\nrun(lambda: statistics.mean([1, 3]))"
+    assert results_and_warnings(tmp_path, top, body) == (["1", "2"], [])
+
+
+def test_what_the_initializer_stores_in_a_lazy_import_stays(tmp_path):
+    (tmp_path / "prices.py").write_text("rates = {}")
+    top = "__lazy_modules__ = ['prices']\nfrom prices import rates\ndef load(): rates['tea'] = 5"
+    body = "run(int)\nlen(rates)\nrun(lambda: rates)"
+    assert results_and_warnings(tmp_path, top, body) == (["0", "{'tea': 5}"], [])
+
+
+def test_an_object_whose_pickling_fills_a_cache_arrives(tmp_path):
+    top = """
+        class Frame:
+            def __getstate__(self):
+                self.cache.append(1)
+                return {"rows": self.rows, "cache": []}
+        frame = Frame()
+        frame.rows, frame.cache = 1, []
+        def load(): ...
+    """
+    body = "frame.rows = 2\n" + "run(lambda: frame.rows)\n" * 3
+    assert results_and_warnings(tmp_path, top, body) == (["2"] * 3, [])
+
+
+def test_the_start_runs_no_pickling_code_of_the_program(tmp_path):
+    top = """
+        class Lazy:
+            def __getstate__(self):
+                print("loaded")
+        lazy = [Lazy()]
+        def load(): ...
+    """
+    assert results_and_warnings(tmp_path, top, "run(lambda: 1)") == (["1"], [])
+
+
+def test_a_connection_that_an_object_leaves_out_of_its_pickle_stays(tmp_path):
+    top = """
+        class Client:
+            connection = None
+            def __getstate__(self):
+                return {"url": "local"}
+        client = Client()
+        def load():
+            client.connection = "open"
+    """
+    body = "run(lambda: client.connection)"
+    assert results_and_warnings(tmp_path, top, body, has_guard=False) == (["open"], [])
+
+
+def test_functions_that_were_loaded_keep_their_own_globals(tmp_path):
+    body = """
+        saved = []
+        for rate in (2, 10):
+            saved.append(cloudpickle.loads(cloudpickle.dumps(lambda: rate)))
+        run(lambda: [function() for function in saved] + [rate])
+    """
+    assert results_and_warnings(tmp_path, "import cloudpickle", body) == (["[2, 10, 10]"], [])
+
+
+def test_an_array_that_is_read_only_in_the_program_arrives_writable(tmp_path):
+    body = """
+        for size in (8, 2**21):
+            run(numpy.ndarray.sort, numpy.frombuffer(bytes(size)))
+            run(lambda array: array.sort(), numpy.frombuffer(bytes(size)))
+    """
+    assert results_and_warnings(tmp_path, "import numpy", body) == (["None"] * 4, [])
+
+
+def test_a_marker_stays_the_one_that_imported_functions_compare_with(tmp_path):
+    top = """
+        UNSET = object()
+        CHOICES = (UNSET, 1)
+        def is_unset(value, default=UNSET):
+            return value is default
+    """
+    body = "run(lambda: is_unset(CHOICES[0]) and is_unset(UNSET))"
+    assert results_and_warnings(tmp_path, top, body) == (["True"], [])
+
+
+def test_an_imported_class_has_the_programs_attribute_if_the_function_names_both(tmp_path):
+    top = """
+        import threading
+        class Product:
+            _tax, lock = 0, threading.Lock()
+        class Book(Product): ...
+    """
+    body = """
+        Product._tax = 7
+        run(lambda: Book._tax)
+        Book._tax = 8
+        run(lambda: Book()._tax)
+    """
+    assert results_and_warnings(tmp_path, top, body) == (["7", "8"], [])
+
+
+def test_a_lambda_of_a_module_sees_an_attribute_that_the_initializer_has_set(tmp_path):
+    (tmp_path / "prices.py").write_text("rate = 1\ndef reader():\n    return lambda: rate")
+    top = "import prices\ndef load():\n    prices.rate = 5"
+    assert results_and_warnings(tmp_path, top, "run(prices.reader())") == (["5"], [])
+
+
+def test_a_model_that_calls_load_lasts_for_one_map_and_gives_one_warning(tmp_path):
+    top = """
+        model = None
+        def has_loaded(_):
+            global model
+            was_missing, model = model is None, "weights"
+            return was_missing
+    """
+    body = "print([*executor.map(has_loaded, range(3))], flush=True)\nrun(has_loaded, 0)\n" * 2
+    seen = results_and_warnings(tmp_path, top, body, has_guard=False)
+    assert seen == (["[True, False, False]", "True"] * 2, ["model"])
+
+
+RATES = """
+rates = {"tea": 1}
+alias, chain = rates, {"shops": [rates]}
+def load():
+    rates["milk"] = 5
+"""
+
+
+@pytest.mark.parametrize("has_guard", [True, False])
+def test_a_call_is_refused_while_both_sides_have_changed_its_global(tmp_path, has_guard):
+    body = """
+        run(lambda: rates)
+        rates["tea"] = 2
+        run(lambda: rates)
+        rates = {"tea": 3}
+        run(lambda: rates)
+    """
+    lines = ["{'tea': 1, 'milk': 5}", BOTH.format("rates"), "{'tea': 3}"]
+    assert results_and_warnings(tmp_path, RATES, body, has_guard=has_guard) == (lines, [])
+
+
+def test_a_change_below_the_guard_is_refused_if_the_initializer_changes_the_import(tmp_path):
+    body = "rates['tea'] = 2\nrun(lambda: rates)"
+    assert results_and_warnings(tmp_path, RATES, body) == ([BOTH.format("rates")], [])
+
+
+@pytest.mark.parametrize("has_guard", [True, False])
+def test_the_programs_copy_of_what_the_initializer_has_changed_is_refused(tmp_path, has_guard):
+    body = "run(lambda: alias)\nrun(lambda: chain)\nrun(lambda given: given, rates)"
+    seen = results_and_warnings(tmp_path, RATES, body, has_guard=has_guard)
+    assert seen == ([HELD.format("rates")] * 3, [])
+
+
+def test_a_global_lock_that_the_initializer_assigns_is_the_programs_lock(tmp_path):
+    script = """
+        import balancer, multiprocessing
+        lock = multiprocessing.get_context("spawn").Lock()
+        def keep(given):
+            global lock
+            lock = given
+        with balancer.Executor(1, initializer=keep, initargs=(lock,)) as executor:
+            with lock:
+                print(executor.submit(lambda: lock.acquire(False)).result())
+            print(executor.submit(lambda: lock.acquire(False)).result(), lock.acquire(False))
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "False\nTrue False\n"
+
+
+@pytest.mark.parametrize(
+    ("module", "method"), [("random", "spawn"), ("numpy.random", "spawn"), ("numpy.random", "fork")]
+)
+def test_each_worker_draws_its_own_numbers_from_a_modules_generator(tmp_path, module, method):
+    script = f"""
+        import balancer, multiprocessing
+        from {module} import random, seed
+        seed(1)
+        context = multiprocessing.get_context("{method}")
+        with balancer.Executor(1, context) as one, balancer.Executor(1, context) as other:
+            drawn = [pool.submit(lambda: random()).result() for pool in (one, other) * 2]
+        print(len(set(drawn)))
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "4\n"
+
+
+@pytest.mark.parametrize("kind", ["random.Random", "numpy.random.RandomState"])
+def test_a_draw_from_a_copy_of_the_programs_generator_is_refused_unless_seeded(tmp_path, kind):
+    top = f"""
+        import {kind.rpartition(".")[0]}
+        chance = {kind}(1)
+        draw, first = chance.random, {kind}(7).random()
+        def draw_seeded():
+            chance.seed(7)
+            return chance.random() == first
+    """
+    body = """
+        run(lambda: chance.random())
+        run(lambda: draw())
+        run(lambda: first < 1 or chance.random())
+        run(draw_seeded)
+    """
+    lines = [SAME_NUMBERS.format("chance"), SAME_NUMBERS.format("draw"), "True", "True"]
+    assert results_and_warnings(tmp_path, top, body, has_guard=False) == (lines, [])
