@@ -274,3 +274,17 @@ def test_a_draw_from_a_copy_of_the_programs_generator_is_refused_unless_seeded(t
     """
     lines = [SAME_NUMBERS.format("chance"), SAME_NUMBERS.format("draw"), "True", "True"]
     assert results_and_warnings(tmp_path, top, body, has_guard=False) == (lines, [])
+
+
+def test_a_method_of_the_initializers_object_sees_the_programs_later_value(tmp_path):
+    top = """
+        limit = 1
+        class Model:
+            def predict(self):
+                return limit
+        def load():
+            global model
+            model = Model()
+    """
+    body = "for limit in (1, 2):\n    run(lambda: model.predict())"
+    assert results_and_warnings(tmp_path, top, body, has_guard=False) == (["1", "2"], [])
