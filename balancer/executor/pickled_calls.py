@@ -52,11 +52,14 @@ class _Block:
 
 
 class PickledCall(NamedTuple):
-    pickle: Message | list[list[_Block]]
+    pickle: Message | list[list[_Block]] | BaseException
+    """The pickle, or the error with which the call is to fail because it cannot be pickled."""
     function: MapFunction | None = None
     handles: Sequence[Any] = ()
 
     def message(self) -> Message:
+        if isinstance(self.pickle, BaseException):
+            raise self.pickle
         if not isinstance(self.pickle, list):
             return self.pickle
         return message_of([[one.data for one in part] for part in self.pickle])
