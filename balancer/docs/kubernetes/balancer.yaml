@@ -52,7 +52,6 @@ spec:
             - --key=/etc/secret/cluster.key
             - --dashboard=0.0.0.0:8080
             - --allow-plain-http  # for the metrics and probes; the page stays closed
-            - --hide-errors
             - --log-format=json
           ports:
             - {name: clients, containerPort: 5555}

@@ -1,5 +1,5 @@
 """Remove the strings that may quote an exception from the cluster's status and log events, before
-the dashboard shows them. This is done if ``--hide-errors`` is set.
+the dashboard shows them.
 
 Many messages can quote an exception, such as those about a failed start, a refused reload or a
 replaced worker. So the message of an event is hidden unless its kind is known to be harmless.

@@ -46,9 +46,9 @@ def test_a_reload_says_that_it_has_not_read_another_file(tmp_path):
 
 
 def test_a_cluster_in_a_program_warns_through_logging(caplog):
-    with balancer.Cluster(ECHO, workers=1, hide_errors=True):
+    with balancer.Cluster(ECHO, workers=1, allow_plain_http=True):
         wait_until(lambda: NO_EFFECT in caplog.text)
-    assert caplog.text.count(f"'hide_errors' {NO_EFFECT}") == 1
+    assert caplog.text.count(f"'allow_plain_http' {NO_EFFECT}") == 1
 
 
 def test_a_cluster_in_a_program_warns_of_a_number_of_workers_that_no_pool_takes(caplog):

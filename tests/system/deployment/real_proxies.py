@@ -37,14 +37,14 @@ FORGED = [*product(PREFIX_HEADERS, ("/x", "/shop", "//other.example")), *OTHER_H
 
 
 @contextmanager
-def shop(name, folder, interface="wsgi", prefix="", options=OPTIONS):
+def shop(name, folder, interface="wsgi", prefix=""):
     """Yield a cluster that has served no request yet, and the site of its proxy."""
     if not shutil.which(name):
         pytest.skip(f"{name} is not installed")
     shutil.copy(Path(__file__).with_name("django_shop.py"), folder)
-    options = replaced(options, "main:app -w 4", f"django_shop:{interface} -w 1")
+    options = replaced(OPTIONS, "main:app -w 4", f"django_shop:{interface} -w 1")
     if prefix:
-        options = replaced(options, "--root-path /", f"--root-path {prefix}")
+        options += f" --root-path {prefix}"
     address = f"127.0.0.1:{free_port()}"
     with (
         LaunchedCluster(*options.split(), "--http", address, *LONG_TIMEOUTS, cwd=folder) as cluster,
@@ -78,16 +78,15 @@ def test_a_visitor_forges_nothing_and_reaches_no_forbidden_path(tmp_path, name, 
 
 
 @pytest.mark.parametrize("interface", ["wsgi", "asgi"])
-@pytest.mark.parametrize("name", ["caddy", "haproxy"])
-def test_without_root_path_a_visitor_chooses_the_prefix(tmp_path, name, interface):
-    """The page warns of this. It also shows that the forged header above reaches the cluster."""
-    options = replaced(OPTIONS, "--root-path /", "")
-    with shop(name, tmp_path, interface, options=options) as (cluster, site):
-        site.get("/", [("SCRIPT_NAME", "/x")])
-        assert "/x/static/shop.js" in site.get("/").json["links"]
+@pytest.mark.parametrize("name", PROXIES)
+def test_with_only_trusted_proxies_a_visitor_cannot_choose_the_prefix(tmp_path, name, interface):
+    assert re.findall(r"--[\w-]+", OPTIONS) == ["--app", "--trusted-proxies"]
+    forged = [(header, "/x") for header in PREFIX_HEADERS]
+    with shop(name, tmp_path, interface) as (_, site):
+        assert site.get("/", forged).json == true_home("http")
+        assert site.get("/").json == true_home("http")  # Django keeps the first request's prefix
         assert site.get("/admin").status == 403
-        assert site.get("/x/admin", [("SCRIPT_NAME", "/x")]).text == "secret"
-        cluster.wait_for_log("--root-path")
+        assert site.get("/x/admin", forged).status == 404
 
 
 @pytest.mark.parametrize("victim", ["worker", "balancer"])

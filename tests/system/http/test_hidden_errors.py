@@ -1,4 +1,4 @@
-"""With --hide-errors, an exception's text reaches the log, but no HTTP client."""
+"""By default, an exception's text reaches the log, but no HTTP caller."""
 
 import json
 import os
@@ -17,7 +17,8 @@ from tests.support.web.gateway import Gateway, gateway
 from tests.system.http.secret_handlers import SECRET
 
 HANDLERS = "tests.system.http.secret_handlers"
-OPTIONS = ("-w", "1", "--hide-errors", *LONG_TIMEOUTS)
+OPTIONS = ("-w", "1", *LONG_TIMEOUTS)
+BEHIND_PROXY = ("--allowed-hosts", "shop.example.org")
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +37,7 @@ def api(broken: Path, dashboard: HttpClient) -> Iterator[Gateway]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("BROKEN", str(broken))
         with gateway(
-            f"{HANDLERS}:Leaky", *OPTIONS, "--dashboard", dashboard.host, workers=1
+            f"{HANDLERS}:Leaky", *OPTIONS, "--dashboard", dashboard.host, *BEHIND_PROXY, workers=1
         ) as one:
             yield one
 
@@ -53,7 +54,9 @@ def test_a_caller_gets_an_id_that_finds_the_text_in_the_log(
     answer = api.post(path, value, Accept=accept)
     assert SECRET not in f"{answer.headers} {answer.text}"
     error = json.loads(answer.text.splitlines()[-1])
-    assert error["error"].endswith(f": see request {error['request']} in the log")
+    name = "Retry" if path == "/retries" else "ConnectionError"
+    fix = f"see request {error['request']} in the log, or start with --no-hide-errors"
+    assert error["error"].endswith(f"the handler raised {name}: {fix}")
     pattern = rf"(?s){re.escape(error['request'])}\b.*{SECRET}"
     wait_until(lambda: re.search(pattern, api.cluster.log()), what="the text in the log")
 
@@ -89,6 +92,28 @@ def test_the_dashboard_shows_no_text(api: Gateway, dashboard: HttpClient, broken
     assert request in past
     assert SECRET not in past
     broken.unlink()
+
+
+@pytest.mark.parametrize(
+    ("options", "caller_reads", "page_shows"),
+    [
+        ((), False, True),
+        (("--hide-errors",), False, False),
+        (("--no-hide-errors", *BEHIND_PROXY), True, True),
+    ],
+)
+def test_who_reads_the_text(options, caller_reads, page_shows, monkeypatch, tmp_path) -> None:
+    monkeypatch.setenv("BROKEN", str(tmp_path / "never"))
+    page = HttpClient(free_port())
+    options = *OPTIONS, *options, "--dashboard", page.host
+    with gateway(f"{HANDLERS}:Leaky", *options, workers=1) as api:
+        api.cluster.wait_for_log(f"on http://{page.host}/")
+        wait_until(lambda: "Leaky-1" in page.get("/status.json").text, what="the dashboard")
+        answer = api.post("/raises", 0)
+        assert (SECRET in answer.text) == caller_reads
+        request = answer.headers["x-request-id"]
+        wait_until(lambda: request in page.get("/worker/Leaky-1.json").text, what="the error")
+        assert (SECRET in page.get("/worker/Leaky-1.json").text) == page_shows
 
 
 def test_a_web_application_shows_no_text() -> None:

@@ -14,7 +14,9 @@ HANDLERS = "tests.system.http.response_handlers"
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[Gateway]:
-    with gateway(f"{HANDLERS}:Shop", f"{HANDLERS}:page", "-w", "1", *LONG_TIMEOUTS) as running:
+    with gateway(
+        f"{HANDLERS}:Shop", f"{HANDLERS}:page", "-w", "1", "--no-hide-errors", *LONG_TIMEOUTS
+    ) as running:
         yield running
 
 

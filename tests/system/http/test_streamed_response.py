@@ -19,7 +19,11 @@ EVENTS, LINES = "text/event-stream", "application/x-ndjson"
 @pytest.fixture(scope="module")
 def api() -> Iterator[Gateway]:
     with gateway(
-        "tests.support.handlers.http_handlers:Streams", "-w", "2", *LONG_TIMEOUTS
+        "tests.support.handlers.http_handlers:Streams",
+        "-w",
+        "2",
+        "--no-hide-errors",
+        *LONG_TIMEOUTS,
     ) as running:
         yield running
 

@@ -142,11 +142,12 @@ def test_a_missing_argument_is_named(api):
     assert (answer.status, "no argument for 'times'" in answer.json["error"]) == (400, True)
 
 
-def test_an_error_of_the_handler_gets_a_500_with_its_text(api: Gateway) -> None:
+def test_an_error_of_the_handler_gets_a_500_with_its_class(api: Gateway) -> None:
     answer = api.post("/fail", "no such <size>")
     assert answer.status == 500
+    fix = f"see request {answer.headers['x-request-id']} in the log, or start with --no-hide-errors"
     assert answer.json == {
-        "error": "ValueError: no such <size>",
+        "error": f"the handler raised ValueError: {fix}",
         "reason": "handler_error",
         "may_have_run": True,
         "request": answer.headers["x-request-id"],

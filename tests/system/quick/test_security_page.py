@@ -39,7 +39,8 @@ def test_the_table_has_the_addresses_and_modes_of_a_cluster():
             "`dashboard`": [plain.dashboard or app.dashboard or "off"],
             "local workers, and commands such as `stop`": [mode_of(folder)],
         }
-    assert not any([plain.dashboard_admin, plain.hide_errors, plain.allow_plain_http])
+    assert not any([plain.dashboard_admin, plain.allow_plain_http])
+    assert plain.hide_errors
 
 
 @pytest.mark.parametrize(

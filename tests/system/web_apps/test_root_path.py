@@ -1,4 +1,4 @@
-"""An application gets its path prefix from ``--root-path`` as in uvicorn, or else from a proxy."""
+"""An application gets its path prefix from ``--root-path`` as in uvicorn, and from no header."""
 
 import json
 
@@ -11,7 +11,6 @@ from tests.system.web_apps.remote_app import with_remote_worker
 APPS = "tests.system.web_apps.prefix_apps"
 PATHS = "/", "/admin", "/shop", "/shop/admin", "/shopping", "//a", "/caf%C3%A9", "/a%2Fb?c=d"
 TRUSTING = "--trusted-proxies", "127.0.0.1"
-WARNING = "the header SCRIPT_NAME has set"
 
 
 def seen_by(server, path, prefix_in_header=None):
@@ -32,7 +31,6 @@ def test_prefix_and_path_are_those_of_uvicorn_whatever_the_header_says(app, inte
         assert {one[0] for one in expected} == {prefix}
         assert [seen_by(ours, path) for path in PATHS] == expected
         assert [seen_by(ours, path, "/admin") for path in PATHS] == expected
-        assert WARNING not in ours.cluster.log()
 
 
 def test_a_remote_worker_gets_a_prefix_that_is_not_ascii(tmp_path):
@@ -42,13 +40,10 @@ def test_a_remote_worker_gets_a_prefix_that_is_not_ascii(tmp_path):
         assert seen_by(server, "/menu") == [prefix, "/menu"]
 
 
-def test_without_the_option_the_header_counts_and_the_log_warns_once():
-    with cluster(f"{APPS}:wsgi", *TRUSTING, workers=1) as server:
-        assert seen_by(server, "/a", "//other.example") == ["", "/a"]
-        assert seen_by(server, "/shop/a", "/shop") == ["/shop", "/a"]
-        assert seen_by(server, "/a", "/blog") == ["/blog", "/a"]
-        assert "--root-path" in server.cluster.wait_for_log(WARNING)
-    assert server.cluster.log().count(WARNING) == 1
+@pytest.mark.parametrize("app", ["wsgi", "asgi"])
+def test_no_header_of_a_trusted_proxy_chooses_the_prefix(app):
+    with cluster(f"{APPS}:{app}", *TRUSTING, workers=1) as server:
+        assert seen_by(server, "/x/admin", "/x")[:2] == ["", "/x/admin"]
 
 
 DJANGO_SITE = """

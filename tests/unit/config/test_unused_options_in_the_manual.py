@@ -69,5 +69,11 @@ def test_a_page_has_no_setting_without_effect(page, tmp_path, monkeypatch, capsy
 
 def test_the_commands_of_the_manual_are_found():
     found = [" ".join(words) for page in (README, *MANUAL) for words in commands_of(page)]
-    for part in "--no-restart", "worker jobs:resize", "--tls-cert", "--root-path", "--on dask":
+    for part in (
+        "--no-restart",
+        "worker jobs:resize",
+        "--tls-cert",
+        "--trusted-proxies",
+        "--on dask",
+    ):
         assert any(part in line for line in found), part

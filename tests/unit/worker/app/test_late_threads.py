@@ -1,7 +1,6 @@
 """When a thread's job counts as late. The threads are real, and the test moves the clock."""
 
 import asyncio
-import sys
 import threading
 from contextlib import closing
 from types import SimpleNamespace
@@ -9,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from balancer.worker.app import late_threads
-from balancer.worker.app.late_threads import WARNING_PAUSE_S, LateThreads
+from balancer.worker.app.late_threads import LateThreads
 from balancer.worker.lifetime.recycling import RecycleLimits
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
@@ -25,11 +24,11 @@ class Worker:
         monkeypatch.setattr(late_threads, "monotonic", lambda: self._now)
         monkeypatch.setattr(late_threads, "LOOK_EVERY_S", NEVER_S)
         monkeypatch.setattr(late_threads, "log_stack", lambda *told: self.logged.append(told[2]))
-        monkeypatch.setattr(LateThreads, "_request_limit_s", 0.0)
 
-    def play(self, story, timeout_s=None):
+    def play(self, story, timeout_s):
         async def run():
             limits = RecycleLimits(None, None, self.recycled.append, background_timeout_s=timeout_s)
+            self._settings = limits, timeout_s
             with closing(LateThreads(limits)) as self._watch:
                 try:
                     await story()
@@ -38,8 +37,8 @@ class Worker:
 
         asyncio.run(run())
 
-    async def start_job(self, request, remaining_s=30.0, is_ended=True):
-        task = SimpleNamespace(id=request, remaining_s=remaining_s)
+    async def start_job(self, request, is_ended=True):
+        task = SimpleNamespace(id=request)
         exchange = SimpleNamespace(task=task, is_ended=is_ended, client_has_left=False)
         has_begun = threading.Event()
 
@@ -54,7 +53,7 @@ class Worker:
 
     def look_at(self, now):
         self._now = now
-        self._watch._look()
+        self._watch._look(*self._settings)
         return self.logged
 
 
@@ -76,36 +75,19 @@ def test_the_limit_counts_from_the_end_of_the_request(worker, end):
     assert worker.recycled == ["a thread has run for longer than background_timeout (100s)"]
 
 
-def test_without_the_option_each_job_is_logged_once_and_at_most_one_a_minute(worker):
+def test_several_late_jobs_recycle_the_worker_once(worker):
     async def story():
         await worker.start_job("a")
         await worker.start_job("b")
-        assert worker.look_at(0) == worker.look_at(29) == []
-        assert len(worker.look_at(30)) == len(worker.look_at(29 + WARNING_PAUSE_S)) == 1
-        assert sorted(worker.look_at(30 + WARNING_PAUSE_S)) == ["a", "b"]
-        assert len(worker.look_at(1000)) == 2
+        assert worker.look_at(0) == []
+        assert len(worker.look_at(30)) == len(worker.recycled) == 1
 
-    worker.play(story)
-    assert worker.recycled == []
+    worker.play(story, timeout_s=30)
 
 
-def test_a_request_that_has_waited_in_the_queue_is_not_logged_earlier(worker):
-    async def story():
-        await worker.start_job("first", is_ended=False)
-        await worker.start_job("queued", remaining_s=3.0)
-        assert worker.look_at(0) == worker.look_at(29) == []
-        assert worker.look_at(30) == ["queued"]
-
-    worker.play(story)
-
-
-@pytest.mark.parametrize(
-    ("has_gil", "timeout_s", "looks"),
-    [(True, None, True), (False, None, False), (False, 9.0, True)],
-)
-def test_without_the_gil_stacks_are_read_only_for_a_limit(monkeypatch, has_gil, timeout_s, looks):
+@pytest.mark.parametrize(("timeout_s", "looks"), [(None, False), (9.0, True)])
+def test_stacks_are_read_only_with_a_background_timeout(monkeypatch, timeout_s, looks):
     readings = []
-    monkeypatch.setattr(sys, "_is_gil_enabled", lambda: has_gil, raising=False)
     monkeypatch.setattr(late_threads, "LOOK_EVERY_S", 0.0)
     monkeypatch.setattr(late_threads, "stacks_of_other_threads", lambda: readings.append(1) or {})
 
