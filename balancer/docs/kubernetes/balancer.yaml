@@ -35,7 +35,7 @@ spec:
     metadata:
       labels: {app: jobs-balancer}
     spec:
-      terminationGracePeriodSeconds: 40  # longer than drain_timeout
+      terminationGracePeriodSeconds: 50  # enough for drain_timeout and stop_grace
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
