@@ -3,6 +3,7 @@
 import json
 import signal
 
+import psutil
 import pytest
 
 from balancer.config.config_error_and_checks import ConfigError
@@ -11,6 +12,7 @@ from balancer.config.loading import from_options, load
 from balancer.launcher.reload.config_reload import refuse_what_cannot_change
 from balancer.text.app_names import split_app
 from tests.support.cluster import command_here
+from tests.support.processes import process_tree
 from tests.support.web.servers import cluster
 
 FACTORY = "tests.system.web_apps.factory:create_app"
@@ -79,3 +81,8 @@ def test_only_the_factory_sees_its_arguments(options):
         api.cluster.wait_for_log("reloaded")
         assert api.get("/").json["call"] == [[SECRET], {"debug": True}]
         assert "hidden" not in api.cluster.log() + json.dumps(api.cluster.look())
+        ours = set(process_tree(api.cluster.launcher.pid)) - {api.cluster.launcher.pid}
+        found = psutil.process_iter(["cmdline"])
+        lines = [" ".join(one.info["cmdline"] or []) for one in found if one.pid in ours]
+        assert any(FACTORY in line for line in lines)
+        assert not any("hidden" in line for line in lines)

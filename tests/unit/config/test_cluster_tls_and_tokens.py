@@ -4,6 +4,8 @@ import pytest
 
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.loading import load
+from balancer.control.runtime_directory import path_of
+from tests.support.cluster import command_here
 from tests.support.fixtures.secured_cluster import TOKEN, write_files
 
 
@@ -19,6 +21,16 @@ def test_an_address_beyond_loopback_needs_all_three_files(files, server):
     for name in files:
         with pytest.raises(ConfigError, match=f"add --{name.replace('_', '-')} FILE, or"):
             load(flags | {name: "off"}, (), {})
+
+
+def test_a_token_without_a_key_makes_the_default_of_bind_private(files, tmp_path):
+    (key := tmp_path / "key").touch(0o600)
+    key.write_text(command_here("key").stdout)
+    flags = {"http": "127.0.0.1:8000", "token": files["token"], "name": "shop"}
+    assert load(flags, (), {}).bind == f"ipc://{path_of('shop')}/clients"
+    port = "tcp://127.0.0.1:5555"
+    for more in ({"key": str(key)}, {"token": "off"}, {"bind": port}):
+        assert load(flags | more, (), {}).bind == port
 
 
 def test_every_source_can_name_the_files(files, tmp_path):
