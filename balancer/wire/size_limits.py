@@ -4,7 +4,7 @@
 """
 
 HEADER_BYTES_MAX = 4096
-CLIENT_FRAME_BYTES_LEAST = 1024**3
+BALANCER_FRAME_BYTES_LEAST = 1024**3
 LANES_MAX = 4096
 """The most requests that a worker takes at once."""
 BATCH_MAX = 1024
@@ -30,11 +30,11 @@ worker. A request with a longer route arrives without a route. No method of a ha
 name, and the header of a batch must stay small."""
 
 
-def client_frame_bytes_max(max_body_bytes: int) -> int:
-    """Return the size of the largest frame that the balancer takes from a client. libzmq
-    disconnects the sender of a larger one without a reply, so the limit is far above
+def balancer_frame_bytes_max(max_body_bytes: int) -> int:
+    """Return the size of the largest frame that the balancer takes from a client or a worker.
+    libzmq disconnects the sender of a larger one and does not say why, so the limit is far above
     ``max_body``."""
-    return max(2 * max_body_bytes, CLIENT_FRAME_BYTES_LEAST)
+    return max(2 * max_body_bytes, BALANCER_FRAME_BYTES_LEAST)
 
 
 def batch_header_bytes_max(count: int) -> int:
@@ -43,6 +43,6 @@ def batch_header_bytes_max(count: int) -> int:
 
 
 def worker_frame_bytes_max(max_body_bytes: int) -> int:
-    """Return the size of the largest frame between balancer and worker. The limit is at least that
+    """Return the size of the largest frame that a worker takes. The limit is at least that
     of the header of the largest batch."""
     return max(2 * max_body_bytes, batch_header_bytes_max(BATCH_MAX))

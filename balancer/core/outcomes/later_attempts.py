@@ -54,4 +54,5 @@ class LaterAttempts:
 
 def _delay_s(request: Request) -> float:
     times = [tried.why for tried in request.history.tried].count(AttemptFailure.RETRY)
+    times += request.history.unlisted_retries
     return float(min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(times - 1, 10)))

@@ -28,7 +28,7 @@ from balancer.server.clients.connections import Connections
 from balancer.server.selector import PrioritySelector
 from balancer.wire.client_frames import RETURNED_FRAMES_MAX
 from balancer.wire.encoding import LARGE_BYTES
-from balancer.wire.size_limits import client_frame_bytes_max
+from balancer.wire.size_limits import balancer_frame_bytes_max
 from balancer.wire.zmtp.worker_handshake import CLUSTER_PROPERTY
 
 MESSAGES_PER_TURN = 64
@@ -280,7 +280,7 @@ def _open_socket(context: zmq.SyncContext, max_body_bytes: int) -> zmq.Socket[by
     # libzmq's limit for replies would count messages. ``ConnectedClient`` counts their bytes.
     router.sndhwm = 0
     router.rcvhwm = UNREAD_REQUESTS_MAX
-    router.maxmsgsize = client_frame_bytes_max(max_body_bytes)
+    router.maxmsgsize = balancer_frame_bytes_max(max_body_bytes)
     router.setsockopt(zmq.METADATA, CLUSTER_PROPERTY + b":balancer")
     router.tcp_keepalive = 1
     router.tcp_keepalive_idle = KEEPALIVE["TCP_KEEPIDLE"]

@@ -13,7 +13,7 @@ replies = {
     "two values": [msgpack.packb(1) + msgpack.packb(2)],
     "three frames": [b"a", b"b", b"c"],
     "above the limit": [msgpack.packb(bytes(300_000))],
-    "above the hard limit": [msgpack.packb(bytes(3_000_000))],
+    "far above the limit": [msgpack.packb(bytes(3_000_000))],
     "an error": [msgpack.packb({"status": 500, "error": "ValueError: no good"}), b"\xc0"],
     "an unknown status": [msgpack.packb({"status": 200}), b"\xc0"],
 }

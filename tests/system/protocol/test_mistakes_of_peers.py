@@ -5,6 +5,7 @@ import pytest
 import zmq
 
 from balancer.net.keys.curve import new_secret
+from balancer.wire.worker_reply import MAX_BODY
 from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, totals, wait_for_queue
@@ -31,6 +32,7 @@ def rep():
         (lambda header: [ANSWER, ANSWER], "the first of its two frames is not a msgpack map"),
         (lambda header: [ANSWER] * 3, "it has more than two frames"),
         (lambda header: [msgpack.packb(bytes(2000))], "it is larger than max_body"),
+        (lambda header: [bytes(3 * 1024**2)], f"it is larger than {MAX_BODY}, at 3 MiB"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )

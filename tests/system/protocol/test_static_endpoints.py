@@ -111,14 +111,13 @@ NO_ANSWERS = {
     "three frames": "garbled",
     "above the limit": "garbled",
     "an unknown status": "garbled",
-    "above the hard limit": "died",
+    "far above the limit": "garbled",
 }
 
 
 def test_an_unusable_reply_fails_over_and_a_handler_error_does_not(
     pyzmq_worker: Start, cluster_of: Callable[..., LaunchedCluster]
 ) -> None:
-    """A reply above the hard limit ends the connection unread, which looks like a death."""
     first, second = free_address(), free_address()
     pyzmq_worker(first, "as told")
     pyzmq_worker(second)

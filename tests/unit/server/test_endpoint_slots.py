@@ -2,6 +2,8 @@
 
 from unittest.mock import Mock, call
 
+import pytest
+
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
 from balancer.core.actions import StopWorker
@@ -52,3 +54,29 @@ def test_requests_wait_for_a_remote_restart_only_until_the_startup_timeout():
     delay_s, on_timeout = transport.after.call_args.args
     on_timeout()
     assert (delay_s, transport.emit.mock_calls[-1]) == (7, call(SlotRetired("a-0")))
+
+
+@pytest.mark.parametrize(
+    ("of_pool", "of_worker", "is_fit"),
+    [
+        (["jobs:work"], "jobs:work", True),
+        (["jobs:work"], "shop.jobs:work", True),
+        (["shop.jobs:work"], "jobs:work", True),
+        (["jobs:work"], "work", True),
+        (["jobs:work"], "", True),
+        (["web:make('a')"], "web:make(…)", True),
+        ([None], "jobs:delete", True),
+        (["v1:work", "v2:work"], "v1:work", True),
+        (["v1:work", "v2:work"], "v2:work", True),
+        (["v1:work"], "v2:work", False),
+        (["jobs:work"], "jobs:delete", False),
+        (["jobs:work"], "old_jobs:work", False),
+    ],
+)
+def test_a_worker_is_fit_if_its_pool_has_had_its_handler(of_pool, of_worker, is_fit):
+    slots = EndpointSlots(Mock())
+    for handler in of_pool:
+        pool = PoolConfig(name="a", handler=handler, endpoints=(OLD,))
+        slots.configure(Config(pools=(pool,)))
+    [slot] = pool.endpoint_slots
+    assert bool(slots.why_unfit(slot, of_worker)) != is_fit

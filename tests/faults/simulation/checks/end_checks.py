@@ -64,7 +64,7 @@ def _is_unsettled(model: CoreModel, now: float) -> bool:
 
 
 def _check_attempts(request: OpenRequest, action: Answer | Refuse) -> None:
-    if action.attempts != len(request.attempts) or action.tried != tuple(request.failed):
+    if action.attempts != len(request.attempts) or action.tried != tuple(request.failed)[-20:]:
         raise Violation("P5 list of attempts", f"{action}, but it is {request.failed}")
 
 

@@ -1,5 +1,7 @@
 """A handler asks for a later attempt: when that comes, and when the request ends instead."""
 
+from balancer.core.scheduling.attempts import count_declined
+from balancer.server.reports.log_messages import refused
 from tests.support.core.story import Story, answer, dies, request
 from tests.unit.core.worker_replies import later
 
@@ -50,3 +52,18 @@ def test_a_waiting_request_ends_with_its_client_or_its_deadline() -> None:
     story.at(1005.0)
     assert story.refusal().request == 1
     assert story.core.next_deadline() is None or story.core.open_requests == 0
+
+
+def test_a_request_keeps_its_latest_attempts_and_their_count() -> None:
+    story = Story("a")
+    story.at(1000.0, request(1, timeout_s=200.0))
+    for number in range(100):
+        story.at(1000.0 + number, later("a", 0.5))
+        story.at(1000.6 + number)
+    [kept] = story.core.requests()
+    assert len(kept.history.tried) == 21  # also the slot's first
+    assert count_declined(kept, kept.placement.pools[0]) == 100
+    story.at(1100.0, later("a", 500.0))
+    refusal = story.refusal()
+    assert (refusal.attempts, len(refusal.tried)) == (101, 20)
+    assert "after 101 attempts, ending with a " in refused("r", refusal, 1.0, is_logged=True).text

@@ -6,6 +6,7 @@ import pytest
 
 from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import from_options
 from balancer.config.pools import PoolConfig
 from balancer.core.default_limits import Limits
 from balancer.launcher.reload.config_reload import refuse_what_cannot_change
@@ -59,3 +60,31 @@ def test_an_option_that_cannot_be_reloaded_is_refused_with_the_fix(
         refuse_what_cannot_change(OLD, new)
     assert complaint in str(raised.value)
     assert "and start it again" in str(raised.value) or "another name" in str(raised.value)
+
+
+def files(handler: str, *routes: str) -> Config:
+    return Config(pools=(PoolConfig(name="files", handler=handler, routes=routes),))
+
+
+@pytest.mark.parametrize(
+    ("before", "after"), [(["a"], ["b"]), (["a"], ["a", "b"]), (["a"], []), ([], ["a"])]
+)
+def test_a_pool_may_get_a_new_handler_or_new_routes_but_not_both(
+    before: list[str], after: list[str]
+) -> None:
+    old = files("m:old", *before)
+    refuse_what_cannot_change(old, files("m:old", *after))
+    refuse_what_cannot_change(old, files("m:new", *before))
+    with pytest.raises(ConfigError, match=r"new handler and new routes.* another name"):
+        refuse_what_cannot_change(old, files("m:new", *after))
+
+
+def test_a_pool_with_a_new_handler_may_lose_a_route() -> None:
+    refuse_what_cannot_change(files("m:old", "a", "b"), files("m:new", "a"))
+
+
+def test_the_demo_replaces_only_itself() -> None:
+    demo = from_options([], {})
+    refuse_what_cannot_change(demo, demo)
+    with pytest.raises(ConfigError, match="names no handler and no pool"):
+        refuse_what_cannot_change(OLD, demo)

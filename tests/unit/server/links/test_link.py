@@ -208,11 +208,14 @@ def test_a_task_of_a_lost_link_does_not_reach_a_later_worker_at_the_address(dial
         assert not successor.has_message(0.25)  # by default libzmq tries again within 0.2 s
 
 
-def test_a_reply_above_the_hard_limit_ends_the_link(dial: Dial, worker: Peer) -> None:
+def test_a_reply_above_the_hard_limit_ends_the_link(
+    dial: Dial, worker: Peer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(size_limits, "BALANCER_FRAME_BYTES_LEAST", 1024**2)
     link = ready(dial(worker.address))
     link.send(TASK)
     worker.receive()
-    worker.reply(msgpack.packb(bytes(size_limits.worker_frame_bytes_max(MAX_BODY_BYTES))))
+    worker.reply(msgpack.packb(bytes(size_limits.balancer_frame_bytes_max(MAX_BODY_BYTES))))
     assert lost(link) == WorkerLost(WORKER, "its connection closed")
 
 

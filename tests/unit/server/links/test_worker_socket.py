@@ -17,4 +17,4 @@ def test_a_socket_does_not_reconnect_and_limits_the_size_of_replies(tmp_path, ha
         with socket, closing(monitor):
             assert socket.type == kind
             assert (socket.reconnect_ivl, socket.immediate, socket.linger) == (3_600_000, 0, 0)
-            assert socket.maxmsgsize == 20_000_000
+            assert socket.maxmsgsize == 1024**3
