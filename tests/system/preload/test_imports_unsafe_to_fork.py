@@ -16,7 +16,7 @@ pytestmark = [
 THREAD, NATIVE_THREAD = "has started the thread", "a native thread pool runs"
 SOCKET, PID, TEMPORARY = "holds a socket", "reads its pid", "keeps a temporary file"
 FINALIZER, TIMER = "an object with a finalizer", "has set a timer"
-PROCESS = "has started a process"
+PROCESS, GENERATOR = "has started a process", "keeps a random generator"
 HAZARDS = {
     "CUDA": (
         "CUDA is initialised",
@@ -155,6 +155,19 @@ HAZARDS = {
         rows = Rows()
         gc.freeze()""",
     ),
+    "Random": (f"{GENERATOR} (model.dice)", "import random; dice = random.Random()"),
+    "generator inside other objects": (
+        f"{GENERATOR} (a numpy.Generator)",
+        "import numpy; tools = {'noise': [lambda rng=numpy.random.default_rng(): rng.random()]}",
+    ),
+    "method of a generator": (GENERATOR, "import numpy; draw = numpy.random.RandomState().rand"),
+    "generator of PyTorch": (
+        f"{GENERATOR} (model.noise)",
+        """
+        import sys, types
+        sys.modules["torch"] = types.SimpleNamespace(Generator=type("Generator", (), {}))
+        noise = sys.modules["torch"].Generator()""",
+    ),
     "Executor": ("balancer.executor", "import balancer; executor = balancer.Executor(1)"),
     "open call": (
         "your code's Client has an open call",
@@ -182,6 +195,17 @@ HARMLESS = {
         import _thread, threading
         _thread.start_new_thread(threading.current_thread, ())
         time.sleep(0.1)""",
+    "generators that are global, dropped or the system's": """
+        import random, secrets, numpy
+        from random import choice
+        from numpy.random import rand
+        weights, system = numpy.random.default_rng().random(3), random.SystemRandom()""",
+    "generator that a model was fitted with": """
+        import random, sys, types
+        sys.modules["sklearn.base"] = base = types.ModuleType("sklearn.base")
+        base.BaseEstimator = type("BaseEstimator", (), {})
+        model = base.BaseEstimator()
+        model._rng = random.Random()""",
     "this package": "from balancer import Client, Cluster, Executor",
     "NumPy and joblib": """
         import joblib, numpy
@@ -222,6 +246,18 @@ def test_the_log_names_the_hazard_and_the_workers_load_by_themselves(tmp_path, k
     with preloaded(tmp_path, top=top) as cluster:
         assert all(pid == origin for pid, origin in cluster.in_every_worker("LOADED_IN").items())
         assert cause in cluster.wait_for_log("template is not used")
+
+
+def test_workers_draw_different_numbers_from_a_generator_of_the_instance(tmp_path):
+    (tmp_path / "codes.py").write_text(
+        "import model, random\n"
+        "class Jobs(model.Jobs):\n"
+        "    def __init__(self): self.dice = random.Random()\n"
+        "    def setup(self): self.first = self.dice.random()\n"
+    )
+    with preloaded(tmp_path, arguments=["codes:Jobs", "--preload"]) as cluster:
+        assert len({*cluster.in_every_worker("self.first").values()}) == 2
+        assert GENERATOR in cluster.wait_for_log("template is not used")
 
 
 def test_a_worker_that_ends_removes_no_folder_that_others_need(tmp_path):
