@@ -2,7 +2,8 @@
 
 The paths of all temporary directories of one worker process begin with the same random prefix. The
 process that supervises the worker knows the prefix, so it can find the directories after a crash,
-and no directory has to be created until a handler asks for one.
+and no directory has to be created until a handler asks for one. The worker's *notes* of its
+blocks of shared memory have that prefix, too (``worker/shared_blocks.py``).
 """
 
 import os
@@ -10,6 +11,10 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
+BLOCKS = "/dev/shm/"
+BLOCK_NOTE = "shm-"
+"""A note's path is the prefix, this text and the block's name. The note is a symbolic link whose
+text is the block's inode, because another process may free the block and use its name again."""
 _VARIABLES = ("TMPDIR", "TEMP", "TMP")
 _USUAL_PARENTS = ("/tmp", "/var/tmp")
 
@@ -43,8 +48,8 @@ def is_prefix(text: str) -> bool:
 
 
 def remove_in_steps(prefix: str) -> Iterator[None]:
-    """Remove every directory that was made with the prefix. Yield after each file, so that the
-    caller can pause: 100,000 files take seconds."""
+    """Remove every directory that was made with the prefix, and free every noted block. Yield after
+    each file, so that the caller can pause: 100,000 files take seconds."""
     preferred, beginning = os.path.split(prefix)
     for parent in dict.fromkeys((preferred, usable_parent({}))):
         yield from _remove_from(parent, beginning)
@@ -53,9 +58,23 @@ def remove_in_steps(prefix: str) -> Iterator[None]:
 def _remove_from(parent: str, beginning: str) -> Iterator[None]:
     with suppress(OSError):
         for name in os.listdir(parent):
-            if name.startswith(beginning) and os.path.isdir(path := os.path.join(parent, name)):
+            if name.startswith(start := beginning + BLOCK_NOTE):
+                _free_block(BLOCKS + name.removeprefix(start), os.path.join(parent, name))
+                yield
+            elif name.startswith(beginning) and os.path.isdir(path := os.path.join(parent, name)):
                 yield from _empty_in_steps(path)
                 remove_tree(path)
+
+
+def _free_block(block: str, note: str) -> None:
+    with suppress(OSError):
+        # Any user can write a note into /tmp.
+        if os.lstat(note).st_uid == os.geteuid() and os.readlink(note) == str(
+            os.stat(block).st_ino
+        ):
+            os.unlink(block)
+    with suppress(OSError):
+        os.unlink(note)
 
 
 def _empty_in_steps(path: str) -> Iterator[None]:
