@@ -54,9 +54,9 @@ def test_a_caller_gets_an_id_that_finds_the_text_in_the_log(
     answer = api.post(path, value, Accept=accept)
     assert SECRET not in f"{answer.headers} {answer.text}"
     error = json.loads(answer.text.splitlines()[-1])
-    name = "Retry" if path == "/retries" else "ConnectionError"
+    what = {"/retries": "raised Retry", "/returns": "failed"}.get(path, "raised ConnectionError")
     fix = f"see request {error['request']} in the log, or start with --no-hide-errors"
-    assert error["error"].endswith(f"the handler raised {name}: {fix}")
+    assert error["error"].endswith(f"the handler {what}: {fix}")
     pattern = rf"(?s){re.escape(error['request'])}\b.*{SECRET}"
     wait_until(lambda: re.search(pattern, api.cluster.log()), what="the text in the log")
 
