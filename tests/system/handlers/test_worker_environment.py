@@ -31,7 +31,7 @@ def in_process(method):
 
 def export():
     threading.main_thread().join()
-    time.sleep(3.5)  # longer than the default stop_grace
+    time.sleep(3.5)  # longer than SHORT_GRACE_S
     Path("exported").touch()
 """
 MODEL = """

@@ -58,3 +58,4 @@ def test_a_second_signal_leaves_the_cleanup_three_seconds_in_all(signal_after_s,
         assert child.is_running == bool(left_s)
         cluster.wait(0.4)
         assert child.was_killed
+        assert cluster.kill_on_dask.called

@@ -22,7 +22,7 @@ def test_a_quick_second_sigterm_counts_only_for_the_leader_of_a_process_group(
     monkeypatch, leads_group, times, counted
 ):
     monkeypatch.setattr(os, "getpgrp", os.getpid if leads_group else os.getppid)
-    stop = shutdown.Shutdown(Mock(), Mock(), Mock(), Mock(), [], Mock())
+    stop = shutdown.Shutdown(Mock(), Mock(), Mock(), Mock(), [], Mock(), Mock())
     stop.on_stop_signal = Mock()
     for now in times:
         monkeypatch.setattr(shutdown, "monotonic", lambda now=now: now)
