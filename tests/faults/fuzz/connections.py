@@ -16,9 +16,10 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from random import Random
 
+import numpy
+
 from balancer.client import Client
 from balancer.net.keys.curve import new_secret
-from balancer.values.payloads import unpack_value
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.broken_peers import KINDS, BrokenPeers
 from tests.faults.fuzz.jobs import FORBIDDEN
@@ -113,7 +114,7 @@ def run(folder, count, seed=0):
         ThreadPoolExecutor(1) as thread,
     ):
         cluster.wait_for_workers(1)
-        client.call(unpack_value(samples.payloads()[-1]))  # the worker imports NumPy for it
+        client.call(numpy.zeros(2))  # the worker imports NumPy for it
         before, began_at = usage(roots := (cluster.launcher, worker)), time.monotonic()
         good_client = thread.submit(ask_until, is_over, cluster.address, key)
         try:

@@ -52,7 +52,7 @@ MALFORMED: dict[str, Sequence[bytes]] = {
     "a header of nested lists": [b"", b"\x91" * 4000 + b"\xc0", GOOD],
     "a header that claims 4 G pairs": [b"", b"\xdf\xff\xff\xff\xff", GOOD],
     "a header above its limit": header(key="x" * 5000),
-    "an unknown version": header(v=2),
+    "an unknown version": header(v=3),
     "a version that is no number": header(v="1"),
     "a timeout that is a text": header(timeout_ms="soon"),
     "a timeout below 0": header(timeout_ms=-1),
