@@ -76,7 +76,7 @@ def test_a_relative_address_stays_right_if_setup_changes_the_directory(tmp_path,
         Cluster("called_at_import:double", workers=1, bind=f"ipc://{tmp_path}/m"),
         preloaded(tmp_path, top=top, setup="os.chdir('/')") as cluster,
     ):
-        assert cluster.evaluate("LOADED_IN, client.call(21)") == [cluster.template_pid(), 42]
+        assert cluster.evaluate("LOADED_IN, client.call(21)") == (cluster.template_pid(), 42)
 
 
 @pytest.mark.parametrize(
