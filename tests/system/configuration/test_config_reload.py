@@ -186,6 +186,7 @@ def test_a_retired_worker_finishes_what_it_holds(configured):
         ('try_timeout = "168h"', "must be shorter than deadline"),
         ("deadlines = 1", "unknown option 'deadlines'; did you mean 'deadline'?"),
         ("[[pool", "is not TOML"),
+        ("", "names no handler and no pool"),
         ('max_body = "1MiB"', "'max_body' cannot change while the cluster runs (from 16777216 to"),
         ('log_format = "json"', "'log_format' cannot change while the cluster runs"),
         ('[[pool]]\nname = "sum"\nendpoints = ["tcp://127.0.0.1:1"]', "give the changed pool"),
