@@ -131,20 +131,25 @@ def read_http_address(text: str) -> str:
 
 
 def read_web_address(text: str) -> str:
-    """Return the text if it is a valid HOST:PORT, else raise ValueError."""
+    """Return a web server's address as HOST:PORT, or raise ValueError. A bare port is on loopback,
+    and the port 0 stands for a free one."""
     if text.startswith("unix:"):
         raise ValueError(
             "only the option 'http' accepts a Unix socket; write a host and a port, like "
             "127.0.0.1:8080"
         )
-    host, _, port = text.rpartition(":")
-    if not _is_port(port):
-        raise ValueError(f"{text!r} is not an address; write it like 127.0.0.1:8080")
+    address = text if ":" in text else f"127.0.0.1:{text}"
+    host, _, port = address.rpartition(":")
+    if port != "0" and not _is_port(port):
+        raise ValueError(
+            f"{text!r} is not an address; write it like 8080 or 127.0.0.1:8080, with a port up to "
+            "65535, or 0 for a free one"
+        )
     if not host:
         raise ValueError(f"{text!r} names no host; write 127.0.0.1:{port}")
     if not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*|\[[0-9a-fA-F:.]+\]", host, re.ASCII):
         raise ValueError(f"{text!r} names no host; write 127.0.0.1:{port} or 0.0.0.0:{port}")
-    return text
+    return address
 
 
 def read_directory(text: str) -> str:

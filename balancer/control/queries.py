@@ -14,8 +14,8 @@ request                                       reply
 ``drain``, ``ready``, ``kill``: ``worker``    ``did``: a sentence that says what was done;
                                               ``changed``: false if there was nothing to do
 ``restart``: ``worker``; without it, all      ``did`` and ``changed``
-``restart_older``: ``worker``, ``since``;     ``done`` and ``since``; perhaps warnings
-both may be null
+``restart_older``: ``worker``, ``since``;     ``done`` and ``since``; perhaps warnings; ``replaced``
+both may be null                              and ``of``, which count the local workers
 ``scale``: ``pool``, ``workers``, which is    ``did`` and ``changed``
 a number or a range like ``"1..8"``
 ``endpoints``: ``pool``, ``endpoints``        ``did`` and ``changed``
@@ -43,12 +43,13 @@ import socket
 import struct
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
 from balancer.control.discovery import control_paths, is_listening, known_names
 
+POLL_INTERVAL_S = 0.1
 RESTORE_TIMEOUT_S = 2.0
 """How long a command waits for a running cluster to create its control socket again, if the
 socket's file has been removed."""
@@ -122,6 +123,19 @@ def ask(name: str, op: str, timeout_s: float = 5.0, **fields: Any) -> Message:
     if reply is None:
         raise NotRunning(name)
     return reply
+
+
+def follow_restart(ask_cluster: Callable[..., Message], worker: str | None) -> Iterator[Message]:
+    """Restart a worker, a pool, or with None all workers, and yield the cluster's replies until one
+    says that the restart is done or has failed. ``ask_cluster(op, **fields)`` sends a request."""
+    since = None
+    while True:
+        reply = ask_cluster("restart_older", worker=worker, since=since)
+        yield reply
+        if "error" in reply or reply["done"]:
+            return
+        since = reply["since"]
+        time.sleep(POLL_INTERVAL_S)
 
 
 def follow(name: str, question: Message) -> Iterator[Message]:

@@ -67,7 +67,7 @@ class LaunchedCluster:
     def __enter__(self) -> "LaunchedCluster":
         self.start()
         try:
-            self.wait_for_log("ready on")
+            self.wait_for_log("ready on", "but waits for a worker in")
         except BaseException:
             self.close()
             raise
@@ -130,12 +130,13 @@ class LaunchedCluster:
             poll.register(write_end, select.POLLOUT)
             return not poll.poll(0)
 
-    def wait_for_log(self, text: str) -> str:
-        """Wait for a line that holds the text, and return the line."""
+    def wait_for_log(self, text: str, *others: str) -> str:
+        """Wait for a line that holds one of the texts, and return the line."""
 
         def find() -> str | None:
             has_ended = self.launcher.poll() is not None
-            line = next((line for line in self.log().splitlines() if text in line), None)
+            lines = self.log().splitlines()
+            line = next((line for line in lines if any(t in line for t in (text, *others))), None)
             assert line or not has_ended, f"the cluster has ended without {text!r} in its log"
             return line
 

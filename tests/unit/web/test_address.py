@@ -51,7 +51,7 @@ def test_a_loopback_address_is_parsed_into_host_and_port(address: str, host: str
         ("0.0.0.0:8000", "refused"),
         ("192.168.1.4:8000", "refused"),
         ("[::]:8000", "refused"),
-        ("8000", "'8000' names no host; write 127.0.0.1:8000"),
+        (":8000", "':8000' names no host; write 127.0.0.1:8000"),
     ],
 )
 def test_the_command_line_names_an_address_that_works(address, fix):
