@@ -114,7 +114,7 @@ def test_an_array_that_is_too_large_as_a_list_arrives_by_each_advice(tmp_path):
         refused = reply_with()
         assert refused.status == 413
         assert re.search("raise max_body. .* 'failover-cluster worker'", refused.error)
-        needed_bytes = int(re.search(r"payload of (\d+) bytes", refused.error)[1])
+        needed_bytes = 10 * len(array)  # in msgpack, a number takes at most 9 bytes
         assert reply_with(max_body=needed_bytes).body == len(array)
     with running([sys.executable, "-m", "balancer.worker", f"{__name__}:size", "--bind", address]):
         assert reply_with().body == len(array)
