@@ -57,7 +57,7 @@ def complaint(here: Path, *arguments: str, exit_code: int = 2) -> str:
     [
         ("nowhere:handle", "there is no module 'nowhere' (looked in the current directory and"),
         ("jobs:handel", "there is no attribute 'handel', did you mean 'handle'?"),
-        ("jobs", "neither a command nor a handler (module:attribute)"),
+        ("jobs", "neither a command nor a handler (a module in this directory"),
     ],
 )
 def test_an_unknown_handler_is_one_line_that_says_the_fix(

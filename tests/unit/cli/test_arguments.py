@@ -17,16 +17,16 @@ def test_the_last_of_two_switches_counts(capsys: pytest.CaptureFixture[str]) -> 
     [
         (
             ["statsu"],
-            "is neither a command nor a handler (module:attribute); did you mean 'status'?",
+            "or module:attribute); did you mean 'status'?",
         ),
         (
             ["jobs"],
-            "'jobs' is neither a command nor a handler (module:attribute), for example work",
+            "'jobs' is neither a command nor a handler (a module in this directory or an installed",
         ),
-        (["jobs.py"], "; write jobs:FUNCTION, with the name of a function in that file"),
-        (["./shop/jobs.py"], "; write shop.jobs:FUNCTION"),
-        (["my-jobs.py"], "; write my-jobs:FUNCTION"),
-        (["/srv/jobs.py"], "(module:attribute), for example"),
+        (["jobs.py"], "; write jobs for all its tasks, or jobs:FUNCTION"),
+        (["./shop/jobs.py"], "; write shop.jobs for all its tasks, or shop.jobs:FUNCTION"),
+        (["my-jobs.py"], "; write my-jobs for all its tasks, or my-jobs:FUNCTION"),
+        (["/srv/jobs.py"], "or module:attribute), for example"),
         (
             ["--try-timeout=12m", "--deadline=1m", "--deadline-max=5m"],
             "raise --deadline and --deadline-max (300s), or lower --try-",
@@ -34,8 +34,8 @@ def test_the_last_of_two_switches_counts(capsys: pytest.CaptureFixture[str]) -> 
         (["--try-timeout=5m", "--deadline-max=5m"], "raise --deadline-max (300s), or lower --try-"),
         (["--try-timeout", "12m", "--deadline", "1m"], "raise --deadline or lower --try-"),
         (["health"], "status --check"),
-        (["shop.jobs.resize"], "did you mean 'shop.jobs:resize'?"),
-        (["atop"], "(module:attribute), for example"),
+        (["shop.jobs.resize"], "'shop.jobs.resize' is neither a command nor a handler"),
+        (["atop"], "or module:attribute), for example"),
         (["a:b", "status"], f"'status' must be the first word: {TO_TYPE} status [options]"),
         (["a:"], "HANDLER: 'a:' is not a handler"),
         (["a:b,a:c"], "HANDLER: 'a:b,a:c' is not a handler; give each handler as a separate"),

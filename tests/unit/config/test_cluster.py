@@ -160,7 +160,7 @@ def test_a_deadline_above_its_maximum_is_refused() -> None:
 
 
 @pytest.mark.parametrize(
-    "word", ["jobs", "jobs:", ":run", "a b:c", "jobs:run()", "jobs.:run", "a:b:c"]
+    "word", ["jobs.", "jobs:", ":run", "a b:c", "jobs:run()", "jobs.:run", "a:b:c"]
 )
 def test_an_invalid_handler_name_is_refused(word: str) -> None:
     assert refusal(word) == (

@@ -121,7 +121,7 @@ def test_a_command_finds_the_name_where_the_cluster_found_it(tmp_path: Path) -> 
         ("restart = 5", "cluster.toml: restart: '5' is not a valid choice"),
         ("on_empty = 'stop'", "on_empty: 'stop' is not a valid choice; write next_worker or"),
         ("handlers = 'a:b'", "cluster.toml: handlers: write a list of strings"),
-        ("handlers = ['x']", "cluster.toml: handlers: 'x' is not a handler"),
+        ("handlers = ['x.py']", "cluster.toml: handlers: 'x.py' is not a handler"),
         ("pool = 3", "cluster.toml: 'pool' must be an array of tables"),
         ("handlers = ['a:b']\n[[pool]]\nhandler = 'a:b'", "write either handlers or [[pool]]"),
         ("[[pool]]", "[[pool]] 1: a pool needs 'handler', 'endpoints', or both"),
