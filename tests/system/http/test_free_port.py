@@ -57,7 +57,7 @@ def test_a_bare_port_is_that_port_on_loopback():
 
 @pytest.mark.parametrize("port", [-1, 65536, 80.5, "eighty"])
 def test_what_is_no_port_is_refused(port):
-    with pytest.raises(ValueError, match="write it like 8080 or .* or 0 for a free one"):
+    with pytest.raises(ValueError, match=r"write it like 8080 or .* or 0 for a free one"):
         Cluster(ECHO, http=port)
 
 

@@ -15,7 +15,7 @@ def test_a_web_server_that_has_been_ready_is_never_given_up(monkeypatch):
     monkeypatch.setattr(supervised_process, "Process", Mock(side_effect=NoProcess("no memory")))
     monkeypatch.setattr(supervised_process, "time", Mock(monotonic=lambda: 0.0))
     monkeypatch.setattr(restart_policy, "JITTER", 0.0)
-    context = Mock(config=Config(http="127.0.0.1:0"), http_socket=None)
+    context = Mock(config=Config(http="127.0.0.1:0"), http_socket=None, web_urls={})
     context.loop.after.side_effect = lambda delay_s, callback: Timer(0.0, None)  # over at once
     server = HttpProcess(context, Mock())
     server.was_ever_ready = True
