@@ -279,7 +279,7 @@ METRICS = (
     ),
     counter(
         "failover_handler_errors_total",
-        "answers that report an error of the handler",
+        "the workers' answers with a status of 500 or above",
         errors,
         ("pool",),
     ),

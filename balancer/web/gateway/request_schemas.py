@@ -13,7 +13,7 @@ def choices_of(schema: Schema) -> list[Schema]:
     """Return the alternatives that a schema allows, leaving out null. A schema that is not a union
     is its own only alternative."""
     if "anyOf" in schema:
-        return [choice for inner in schema["anyOf"] for choice in choices_of(_as_schema(inner))]
+        return [choice for inner in schema["anyOf"] for choice in choices_of(as_schema(inner))]
     return [] if schema.get("type") == "null" else [schema]
 
 
@@ -27,7 +27,7 @@ def sole_choice(schema: Schema) -> Schema:
 def field_of(schema: Schema, name: str) -> Schema:
     """Return the schema of an object's field."""
     fields = schema.get("properties", {})
-    return _as_schema(fields.get(name, schema.get("additionalProperties")))
+    return as_schema(fields.get(name, schema.get("additionalProperties")))
 
 
 def is_list(schema: Schema) -> bool:
@@ -38,7 +38,7 @@ def part_of(field: Schema) -> Schema:
     """Return the schema of a single part that a multipart form sends for this field. A list is sent
     as one part for each item, so for a list this is the schema of its items. Otherwise it is the
     field's own schema."""
-    return _as_schema(sole_choice(field).get("items")) if is_list(field) else field
+    return as_schema(sole_choice(field).get("items")) if is_list(field) else field
 
 
 def is_file(schema: Schema) -> bool:
@@ -53,7 +53,7 @@ def file_fields(schema: Schema) -> list[str]:
     ]
 
 
-def _as_schema(value: Any) -> Schema:
+def as_schema(value: Any) -> Schema:
     """Return the value if it is a schema object. JSON Schema also allows true or false in its
     place, and it may be missing; return ANY_VALUE then."""
     return value if isinstance(value, Mapping) else ANY_VALUE

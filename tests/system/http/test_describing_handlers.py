@@ -52,12 +52,12 @@ def test_a_browser_gets_an_escaped_html_page(api: Gateway) -> None:
 
 def test_a_terminal_gets_curl_commands(api: Gateway) -> None:
     lines = api.get("/").body.decode().splitlines()
-    place = lines.index(f"curl -d 'null' http://{api.host}/echo")
+    place = lines.index(f"curl -d 'YOUR_JSON' http://{api.host}/echo")
     assert lines[place + 1] == "    Return the <request>."
     assert f"""curl -d '["text"]' http://{api.host}/thumbnails""" in lines
     place = lines.index(f"""curl -d '{{"text": "text", "times": 1}}' http://{api.host}/repeat""")
     assert lines[place + 1] == "    Parameters, by name or in a list: text, times, gap (optional)."
-    assert f"curl -d 'null' http://{api.host}/a%20%3Cb%3E%27/*" in lines
+    assert f"curl -d 'YOUR_JSON' http://{api.host}/a%20%3Cb%3E%27/*" in lines
 
 
 def test_the_openapi_document_describes_paths_schemas_and_headers(api: Gateway) -> None:

@@ -1,0 +1,61 @@
+"""Functions with all kinds of parameters, for the curl commands of the overview."""
+
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Annotated, Literal
+from uuid import UUID
+
+from pydantic import BaseModel, Field, HttpUrl
+
+from balancer import task
+
+
+class Order(BaseModel):
+    count: int = Field(gt=1)
+    day: date
+
+
+class Bounds(BaseModel):
+    share: float = Field(gt=0, lt=1)
+    debt: int = Field(lt=-3)
+    dozens: int = Field(gt=30, multiple_of=12)
+    price: Decimal = Field(gt=10)
+    long: str = Field(min_length=8)
+    short: str = Field(max_length=2)
+    orders: list[Order] = Field(min_length=2)
+    maybe: Annotated[int, Field(ge=7)] | None
+    quoted: Literal["it's"]
+
+
+class Examples:
+    @task(validate=True)
+    def order(self, order: Order):
+        return "ran"
+
+    @task(validate=True)
+    def bounds(self, bounds: Bounds):
+        return "ran"
+
+    @task(validate=True)
+    def formats(self, at: datetime, start: time, length: timedelta, key: UUID, link: HttpUrl):
+        return "ran"
+
+    @task(validate=True)
+    def form(self, file: bytes, day: date, count: Annotated[int, Field(gt=1)]):
+        return "ran"
+
+    @task
+    def optional(self, text: str | None):
+        return "ran"
+
+    @task
+    def nothing(self):
+        return "ran"
+
+    @task(validate=True)
+    def pattern(self, code: Annotated[str, Field(pattern="^[A-Z]{3}$")], count: int):
+        return "ran"
+
+    @task
+    def untyped(self, width, size: tuple[int, int], options: dict):
+        return "ran"
