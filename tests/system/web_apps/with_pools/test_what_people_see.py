@@ -54,7 +54,8 @@ def test_figures_errors_and_the_address_are_those_of_the_service(tmp_path, monke
         wait_until(lambda: cluster.worker("shout-1")["state"] == "drained")
         assert http.get("/refused-call").text == "sorry"
         status = wait_until(lambda: (one := cluster.look())["totals"] and one)
-        assert render(status).splitlines()[0].endswith(f"s  {url}")
+        addresses = f"s  {url}  dashboard http://127.0.0.1:{board.port}/"
+        assert render(status).splitlines()[0].endswith(addresses)
         assert "HTTP requests (200: 1, 404: 1, 503: 2)" in render(status)
         assert "calls (200: 2, 503: 1)" in render(status)
         assert sum(status["totals"]["calls"]["latency"]["counts"].values()) == 3
