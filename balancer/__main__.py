@@ -1,11 +1,18 @@
 """The command ``failover-cluster``, and ``python -m balancer``, which is the same program."""
 
+# PYTHON_ARGCOMPLETE_OK
+
+import os
 import sys
 
 
 def run() -> int:
     """Run the command line, and return the exit code."""
     try:
+        if "_ARGCOMPLETE" in os.environ:  # the user has pressed Tab in a shell
+            from balancer.cli.completion import complete
+
+            return complete()
         from balancer.cli.main import main
 
         return main(sys.argv[1:])

@@ -1,12 +1,13 @@
-"""Above ``client_limit``, ``call`` is refused with one warning, whose advice works."""
+"""Above ``client_limit``, an awaited call waits, and a blocking one is refused with a warning."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from balancer import AsyncClient, Cluster, Overloaded
+from balancer import AsyncClient, Cluster
 from tests.support.handlers import embedded_jobs as jobs
+from tests.support.waiting import NEVER_S
 from tests.system.clients.held_requests import Requests
 
 ADVICE = "use submit() or map()"
@@ -18,29 +19,20 @@ def cluster():
         yield cluster
 
 
-def test_gathered_calls_warn_once_and_submitted_calls_wait(cluster, tmp_path, caplog):
+@pytest.mark.parametrize("timeout", [None, NEVER_S])
+def test_gathered_calls_wait(cluster, tmp_path, caplog, timeout):
     requests, names = Requests(tmp_path), list("abc")
 
     async def main():
         async with AsyncClient(cluster.address) as client:
-            submitted = [client.submit(requests.quick(name)) for name in names]
-            assert await asyncio.gather(*submitted) == names
-            assert ADVICE not in caplog.text
-            held = client.submit(requests.held("held"))
-            await asyncio.to_thread(requests.wait_for, "held")
-            calls = [client.call(requests.quick(name)) for name in names]
-            errors = await asyncio.gather(*calls, return_exceptions=True)
-            requests.release("held")
-            await held
-            return errors
+            calls = [client.call(requests.quick(name), timeout=timeout) for name in names]
+            return await asyncio.gather(*calls)
 
-    errors = asyncio.run(main())
-    assert [type(error) for error in errors] == [Overloaded] * 3
-    assert "raise client_limit" in str(errors[0])
-    assert caplog.text.count(ADVICE) == 1
+    assert asyncio.run(main()) == names
+    assert ADVICE not in caplog.text
 
 
-def test_calls_of_threads_warn_too(cluster, tmp_path, caplog):
+def test_calls_of_threads_warn_once(cluster, tmp_path, caplog):
     requests = Requests(tmp_path)
     with ThreadPoolExecutor() as threads:
         threads.submit(cluster.call, requests.held("held"))

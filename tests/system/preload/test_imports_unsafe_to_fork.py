@@ -31,6 +31,10 @@ HAZARDS = {
         libc = ctypes.CDLL(None)
         libc.pthread_create(ctypes.byref(ctypes.c_ulong()), None, libc.pause, None)""",
     ),
+    "threads of a library": (
+        "zmq); limit the library",
+        "import zmq; context = zmq.Context(); s = context.socket(zmq.PAIR); time.sleep(0.1)",
+    ),
     "_thread": (NATIVE_THREAD, "import _thread; _thread.start_new_thread(time.sleep, (600,))"),
     "thread pool": (
         THREAD,

@@ -103,7 +103,7 @@ WAYS = [
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:unclosed <balancer:ResourceWarning")
+@pytest.mark.filterwarnings("ignore:unclosed <:ResourceWarning")
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("way", WAYS)
 def test_a_dropped_client_gives_its_descriptors_back(way: Callable[[str], None]) -> None:
@@ -118,7 +118,7 @@ def test_a_dropped_client_gives_its_descriptors_back(way: Callable[[str], None])
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_a_warning_tells_of_a_client_that_was_not_closed(kind: type) -> None:
-    with pytest.warns(ResourceWarning, match=rf"^unclosed <balancer\..*\.{kind.__name__} object"):
+    with pytest.warns(ResourceWarning, match=rf"^unclosed <{kind.__name__} tcp://.*, open>"):
         kind(free_address())
 
 

@@ -45,7 +45,11 @@ def test_an_unreachable_address_is_named_in_the_error() -> None:
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (["--name", "shop"], "select the cluster with --connect"),
+        (["--cluster", "shop"], "select the cluster with --name NAME or --connect"),
+        (["--name", "shop", "--connect", "ipc://a"], "not allowed with"),
+        (["--file", __file__, "a"], "either --file or a REQUEST"),
+        (["--file", "no such file"], "cannot read 'no such file': No such file"),
+        (["--json", "--file", __file__], "is not JSON"),
         (["--timeout", "soon", "a"], "is not a duration"),
         (["--timeout", "0", "a"], "must be longer than 0"),
         (["--connect", "nowhere", "a"], "cannot connect to nowhere"),
