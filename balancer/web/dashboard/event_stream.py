@@ -10,6 +10,7 @@ from typing import Any
 
 from balancer.control.channel import Message
 from balancer.control.log_events import RecentEvents
+from balancer.control.readiness import why_not_ready
 from balancer.web.dashboard.cluster_watcher import Watcher
 from balancer.web.dashboard.recent_history import FEED_MAX, RecentHistory
 
@@ -129,12 +130,14 @@ class LiveState:
             self._events = RecentEvents(FEED_MAX)
 
     def _state(self, point: dict[str, Any] | None) -> bytes:
+        status = self.history.last_known
         state = {
             "name": self._cluster,
             "answers": self.history.answers,
             "admin": self._is_admin,
             "now": time.time(),
-            "status": self.history.last_known,
+            "status": status,
+            "not_ready": why_not_ready(status) if status else "",
             "point": point,
         }
         return encode("state", state)

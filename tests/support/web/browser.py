@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from selenium.webdriver import Chrome
     from selenium.webdriver.remote.webelement import WebElement
 
-ENTER, ESCAPE = "\ue007", "\ue00c"
+ENTER, ESCAPE, TAB = "\ue007", "\ue00c", "\ue004"
 """The codes of these keys in WebDriver."""
 SWITCHES = (
     "--headless=new",
@@ -82,6 +82,12 @@ class Browser:
             element.click();
             return true;"""
         wait_until(lambda: self.run(script, selector), what=f"a click on {selector}")
+
+    def press(self, *keys: str) -> None:
+        """Type into whatever has the focus."""
+        from selenium.webdriver import ActionChains
+
+        ActionChains(self.driver).send_keys(*keys).perform()
 
     def count(self, selector: str) -> int:
         return len(self.driver.find_elements("css selector", selector))

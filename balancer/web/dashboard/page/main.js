@@ -1,15 +1,16 @@
 // Follow the event stream and pass each message to the modules that draw it.
 
+import { NO_ANSWER } from "./admin.js";
 import { byId, setText } from "./dom.js";
 import { drawCluster, drawTrouble } from "./cluster.js";
 import { timeOfDay } from "./format.js";
 import { drawWorkers, tickWorkers } from "./workers.js";
 import { Charts } from "./charts.js";
 import { Feed } from "./feed.js";
+import { follow } from "./stream.js";
 import { WorkerDialog } from "./worker_dialog.js";
 
 const SILENCE_MS = 4000;
-const RECONNECT_MS = 2000;
 const TICK_MS = 200;
 
 const charts = new Charts();
@@ -19,34 +20,24 @@ let lastState = null;
 let answeredAt = null;
 let heardAt = performance.now();
 
-function connect() {
-  const stream = new EventSource("stream");
-  stream.addEventListener("past", (message) => {
-    const past = JSON.parse(message.data);
-    charts.begin(past.points, past.events);
-    feed.begin(past.events);
-  });
-  stream.addEventListener("state", (message) => {
+function onMessage(kind, message) {
+  if (kind === "past") {
+    charts.begin(message.points, message.events);
+    feed.begin(message.events);
+  } else if (kind === "state") {
     heardAt = performance.now();
-    drawState(JSON.parse(message.data));
-  });
-  stream.addEventListener("event", (message) => {
-    const event = JSON.parse(message.data);
-    feed.add(event);
-    charts.mark(event);
-    dialog.onEvent(event);
-  });
-  stream.addEventListener("error", () => {
-    // The browser reconnects by itself after a lost connection. But it gives up after a response
-    // that is not an event stream, such as an error page, so reconnect here.
-    if (stream.readyState === EventSource.CLOSED) setTimeout(connect, RECONNECT_MS);
-  });
+    drawState(message);
+  } else {
+    feed.add(message);
+    charts.mark(message);
+    dialog.onEvent(message);
+  }
 }
 
 function drawState(state) {
   lastState = state;
   const trouble = troubleOf(state);
-  drawTrouble(trouble);
+  showTrouble(trouble);
   if (trouble?.kind === "balancer") state.status.workers.forEach(forgetCounters);
   if (state.status) {
     const rate = state.point ?? charts.last();
@@ -57,6 +48,12 @@ function drawState(state) {
     setText(byId("cluster-name"), state.name);
   }
   charts.add(state.point, state.now);
+}
+
+// An open dialog covers the page, so it shows the trouble too.
+function showTrouble(trouble) {
+  drawTrouble(trouble);
+  dialog.drawTrouble(trouble);
 }
 
 // Mark a worker's counters as unknown. They come from the balancer, so while the balancer is down,
@@ -80,12 +77,12 @@ function troubleOf(state) {
 
 function tick() {
   if (performance.now() - heardAt > SILENCE_MS) {
-    drawTrouble({ kind: "disconnected", text: "The dashboard does not answer. Reconnecting …" });
+    showTrouble({ kind: "disconnected", text: `${NO_ANSWER} Reconnecting …` });
   } else if (lastState?.answers) {
     tickWorkers();
     dialog.tick();
   }
 }
 
-connect();
+follow(onMessage);
 setInterval(tick, TICK_MS);

@@ -18,4 +18,5 @@ export const STATES = {
 const UNKNOWN = { tone: "grey", sign: "?" };
 
 export const lookOf = (state) => STATES[state] ?? UNKNOWN;
+export const isGone = (worker) => ["down", "failed", "drained"].includes(worker.state);
 export const isInRotation = (worker) => worker.state === "idle" || worker.state === "busy";

@@ -25,16 +25,17 @@ export function drawWorkers(status, heardAt, onOpen) {
       pools.delete(name);
     }
   }
-  for (const [name, workers] of byPool) {
-    const facts = status.pools.find((pool) => pool.name === name);
-    drawPool(poolNamed(name), workers, facts, onOpen);
-  }
+  // Remove tiles first. Otherwise those behind them would be moved, and lose the focus.
   const names = new Set(status.workers.map((worker) => worker.name));
   for (const [name, tile] of tiles) {
     if (!names.has(name)) {
       tile.item.remove();
       tiles.delete(name);
     }
+  }
+  for (const [name, workers] of byPool) {
+    const facts = status.pools.find((pool) => pool.name === name);
+    drawPool(poolNamed(name), workers, facts, onOpen);
   }
   setData(document.body, "crowd", status.workers.length > CROWD ? "yes" : "");
   announceChanges();
@@ -76,12 +77,11 @@ function poolNamed(name) {
 
 function drawPool(part, workers, facts, onOpen) {
   const serving = workers.filter(isInRotation).length;
-  const busy = workers.filter((worker) => worker.state === "busy").length;
   // The pool's reported size counts only the workers that the cluster starts itself. Add its remote
   // workers (endpoints), whose names end in -r1, -r2 and so on.
   const remote = workers.filter((worker) => /-r\d+$/.test(worker.name)).length;
   const total = facts?.workers === undefined ? workers.length : facts.workers + remote;
-  const words = [`${serving} of ${total} in rotation`, `${busy} busy`];
+  const words = [`${serving} of ${total} in rotation`, loadOf(workers)];
   const old = workers.flatMap((worker) => worker.old_pids ?? []).length;
   if (old) words.push(`${old} old ${old === 1 ? "process" : "processes"} still busy`);
   if (hasRange(facts)) {
@@ -98,6 +98,17 @@ function drawPool(part, workers, facts, onOpen) {
     }
     drawTile(tile, worker);
   });
+}
+
+// Return how much of a pool is in use. A worker with --concurrency is "busy" from its first request
+// on, so count its lanes instead.
+function loadOf(workers) {
+  const isBusy = (worker) => worker.state === "busy";
+  if (!workers.some((worker) => worker.concurrency)) return `${workers.filter(isBusy).length} busy`;
+  const serving = workers.filter((worker) => isInRotation(worker) || worker.running);
+  const used = serving.reduce((sum, one) => sum + (one.running ?? Number(isBusy(one))), 0);
+  const all = serving.reduce((sum, one) => sum + (one.concurrency ?? 1), 0);
+  return `${count(used)} of ${counted(all, "lane")} in use`;
 }
 
 // Return the texts that describe a pool's answers. They let a user compare pools, for example two
@@ -132,6 +143,7 @@ function tileOf(worker, onOpen) {
     const parts = ["", "", ""].map((text) => make("span", { text }));
     const figures = make("span", { class: "small" }, ...parts);
     const memory = make("span", { class: "small" }, make("span", {}), make("span", {}));
+    const brief = make("span", { class: "brief" }, make("span"), make("span", { "data-kind": "errors" }));
     const button = make(
       "button",
       { type: "button", class: "tile", "data-worker": worker.name },
@@ -139,10 +151,12 @@ function tileOf(worker, onOpen) {
       make("span", { class: "tile-body" }, what, age),
       figures,
       memory,
+      brief,
     );
     button.addEventListener("click", () => onOpen(worker.name));
     const item = make("li", {}, button);
-    tiles.set(worker.name, { item, button, sign, state, what, age, figures, memory, worker: null });
+    const tile = { item, button, sign, state, what, age, figures, memory, brief, worker: null };
+    tiles.set(worker.name, tile);
   }
   return tiles.get(worker.name);
 }
@@ -169,6 +183,9 @@ function drawTile(tile, worker) {
   setText(second, worker.errors ? counted(worker.errors, "error") : p99);
   setData(second, "kind", worker.errors ? "errors" : "");
   setText(restarts, worker.restarts ? `↻ ${count(worker.restarts)}` : "");
+  const [load, errors] = tile.brief.children;
+  setText(load, running(worker));
+  setText(errors, worker.errors ? counted(worker.errors, "error") : "");
   const [own, shared] = tile.memory.children;
   setText(own, worker.own_memory_bytes ? `${size(worker.own_memory_bytes)} own` : "");
   setText(shared, worker.shared_memory_bytes ? `${size(worker.shared_memory_bytes)} shared` : "");
