@@ -57,7 +57,8 @@ def complaint(here: Path, *arguments: str, exit_code: int = 2) -> str:
     [
         ("nowhere:handle", "there is no module 'nowhere' (looked in the current directory and"),
         ("jobs:handel", "there is no attribute 'handel', did you mean 'handle'?"),
-        ("jobs", "neither a command nor a handler (a module in this directory"),
+        ("nowhere", "neither a command nor a handler"),
+        ("jobs", "the module jobs defines no task: write @balancer.task"),
     ],
 )
 def test_an_unknown_handler_is_one_line_that_says_the_fix(
