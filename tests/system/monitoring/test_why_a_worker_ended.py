@@ -49,6 +49,10 @@ def cancel(site):
     submit(site, "hang").cancel()
 
 
+def restart(site):
+    command_here("restart", "--name", site.cluster.name)
+
+
 def import_endlessly(site):
     site.cluster.wait_for_log("not ready within")
     (site.folder / "endless import").unlink()
@@ -62,6 +66,7 @@ PLAYS = {
     "memory": ("too much memory", at_once("memory"), ("--memory-limit=200MiB",)),
     "cancel": ("a cancel", cancel, LONG_TIMEOUTS),
     "recycling": ("recycling", at_once("nothing"), ("--max-requests=1",)),
+    "restart": ("a restart", restart, LONG_TIMEOUTS),
     "endless import": ("an endless import", import_endlessly, ("--startup-timeout=5s",)),
     "remote hang": ("a remote hang", hang, SHORT_LIMIT),
     "remote crash": ("a remote crash", at_once("SIGKILL"), LONG_TIMEOUTS),

@@ -42,7 +42,7 @@ def test_the_event_of_a_view_that_raises_says_where_the_cause_is():
 
 
 def test_a_bad_request_counts_under_its_own_status_and_as_nobodys_error():
-    with watched("tests.system.http.response_handlers:Shop") as (api, page):
+    with watched("tests.system.monitoring.dashboard.refusing_handlers:refuse") as (api, page):
         assert [api.post("/refuse", status).status for status in (404, 404, 400)] == [404, 404, 400]
         assert api.post("/refuse", "no status").status == 500
         wait_until(lambda: page.get("/status.json").json["totals"].get("answered") == 4)

@@ -39,7 +39,9 @@ def api_and_url():
         pytest.skip("nginx or openssl is not installed")
     host = f"127.0.0.1:{free_port()}"
     options = "-w", "1", "--dashboard", host, "--dashboard-admin", "--hide-errors", *LONG_TIMEOUTS
-    with gateway("tests.system.http.response_handlers:Shop", *options, workers=1) as api:
+    with gateway(
+        "tests.system.monitoring.dashboard.refusing_handlers:refuse", *options, workers=1
+    ) as api:
         api.cluster.wait_for_log("its buttons need the token")
         yield api, f"http://{host}/"
 
