@@ -27,9 +27,10 @@ class MissingCluster:
         if now > self._reported_at + GAP_S:
             self._since = now
         self._reported_at = now
-        if self.should_warn and now >= self._since + QUIET_S:
+        # Without free file descriptors, the import would fail. The call's error names a shortage.
+        if self.should_warn and not shortage and now >= self._since + QUIET_S:
             self.should_warn = False
             import logging  # Imported here, because logging takes long to load.
 
-            why = why_unreachable(self._addresses, {}, shortage)
+            why = why_unreachable(self._addresses, {}, None)
             logging.getLogger("balancer.client").warning("%s Calls wait until their timeout.", why)
