@@ -17,3 +17,11 @@ class Budget:
         self.room_bytes -= size_bytes
         if self.room_bytes < 0:
             raise TooLarge("the value would take far more memory than its payload")
+
+
+class Packable:
+    """A plain form that writes its own msgpack, which is faster than a Python object for each
+    part."""
+
+    def pack(self, budget: Budget) -> bytes | bytearray:
+        raise NotImplementedError

@@ -15,10 +15,8 @@ from typing import Any
 
 from balancer.process.running_program import script_globals
 from balancer.values import models, registry
-from balancer.values.payloads import pack_value, unpack_value
-from balancer.values.rows import ANY_FAULT, Row, Tag, as_tuple, checked, encoded, first_part
+from balancer.values.rows import ANY_FAULT, Output, Row, Tag, as_tuple, checked, encoded, first_part
 from balancer.values.unsendable import refusal_of
-from balancer.values.writer import Writer
 from balancer.wire.encoding import WireError
 from balancer.wire.payloads import OTHER_VERSION
 
@@ -87,12 +85,12 @@ def _script_name() -> str:
     return spec.name if spec else Path(script.get("__file__") or "__main__").stem
 
 
-def _write_encoded(encode: Callable[[Any], Any], value: Any, writer: Writer) -> tuple[Any]:
+def _write_encoded(encode: Callable[[Any], Any], value: Any, writer: Output) -> tuple[Any]:
     writer.copies_arrays = True
     return (encoded(encode, value),)
 
 
-def _write_enum(value: Enum, writer: Writer) -> tuple[Any, Any]:
+def _write_enum(value: Enum, writer: Output) -> tuple[Any, Any]:
     cls = type(value)
     if "<locals>" in cls.__qualname__ and cls not in registry.by_class and not writer.is_plain:
         raise refusal_of(value, "no receiver can find its class: define it outside the function")
@@ -180,27 +178,19 @@ def _fields_reader(reader: Any, name: str, module: str, path: str, bases: list[s
     return partial(_read_dataclass, cls, *_layout(cls)) if is_dataclass(cls) else first_part
 
 
-def _read_dataclass(cls: type, names: list[str], later: set[str], _: Any, sent: Any) -> Any:
+def _read_dataclass(cls: type, names: list[str], later: set[str], reader: Any, sent: Any) -> Any:
     """Call the class, so that it checks and derives. Then undo what it has converted again."""
     value = cls(**({key: one for key, one in sent.items() if key not in later} if later else sent))
     for name, one in sent.items():
         if (made := getattr(value, name, None)) is not one:
             derived = getattr(value, "__dict__", {}).keys() - names
-            if derived and name not in later and not is_same(pack_value(made), pack_value(one)):
+            if derived and name not in later and not reader.arrive_equal(made, one):
                 raise WireError(
                     f"{cls.__name__} converts its field {name} again, so {min(derived)} would be "
                     "wrong; declare that as field(init=False)"
                 )
             object.__setattr__(value, name, one)  # the class may be frozen
     return value
-
-
-def is_same(payload: bytes, other: bytes) -> bool:
-    """Return True if two payloads have equal values."""
-    try:
-        return payload == other or bool(unpack_value(payload) == unpack_value(other))
-    except ValueError:  # arrays have no truth value
-        return False
 
 
 _FAMILIES: dict[str, Callable[..., Read]] = {

@@ -8,16 +8,18 @@ from collections.abc import Iterator
 from itertools import chain, repeat
 from typing import Any
 
+from balancer.values.budget import Packable
 from balancer.values.nesting import LEVELS_MAX, TOO_DEEP
+from balancer.values.registry import NATIVE
+from balancer.values.rows import Output
 from balancer.values.unsendable import Unsendable, refusal_of
-from balancer.values.writer import NATIVE, Packable, Writer
 
 _IN_FORM, _KEY = object(), object()
 """The steps to a part of a form, and to a key of a dict. A path does not show them."""
 _ALWAYS_SENDABLE = NATIVE - {int, str, list, dict}
 
 
-def raise_fault(value: Any, trial: Writer) -> None:
+def raise_fault(value: Any, trial: Output) -> None:
     """Raise Unsendable, with the place, for the first part that cannot be sent."""
     path: list[tuple[Any, Any, Iterator[Any]]] = [(_IN_FORM, None, iter([(_IN_FORM, value)]))]
     """The open containers, each with the step to it and its remaining parts."""
@@ -46,7 +48,7 @@ def _is_sendable_leaf(value: Any) -> bool:
     return type(value) in _ALWAYS_SENDABLE or isinstance(value, Packable)
 
 
-def _parts_of(value: Any, trial: Writer) -> Iterator[tuple[Any, Any]]:
+def _parts_of(value: Any, trial: Output) -> Iterator[tuple[Any, Any]]:
     if type(value) is dict:
         return chain(zip(repeat(_KEY), value), value.items())
     if type(value) in (list, tuple):

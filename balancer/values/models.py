@@ -13,10 +13,11 @@ from functools import cache, lru_cache, reduce
 from operator import getitem
 from typing import Any, NoReturn
 
-from balancer.values import arrays, tables
-from balancer.values.rows import Row, encoded, library, refuse
+from balancer.values import arrays
+from balancer.values.registry import NATIVE
+from balancer.values.rows import Output, Row, encoded, library, refuse
+from balancer.values.tabular import tables
 from balancer.values.unsendable import refusal_of
-from balancer.values.writer import NATIVE, Writer
 from balancer.wire.encoding import WireError
 
 _OWN_DUMP = {
@@ -52,7 +53,7 @@ def _traits_of(cls: Any) -> tuple[bool, bool, list[type]]:
     return has_own_dump, has_own_dump or is_open, [one for one in classes if one is not cls]
 
 
-def write_model(model: Any, writer: Writer) -> tuple[Any, ...]:
+def write_model(model: Any, writer: Output) -> tuple[Any, ...]:
     cls: Any = type(model)
     has_own_dump, is_open, classes = _traits_of(cls)
     if not writer.is_request:
@@ -64,7 +65,7 @@ def write_model(model: Any, writer: Writer) -> tuple[Any, ...]:
     return (_dump(model, writer), unset, own) if has_own_dump else (own, unset)
 
 
-def own_values(value: Any, writer: Writer) -> dict[str, Any]:
+def own_values(value: Any, writer: Output) -> dict[str, Any]:
     """Return the fields of a model or a dataclass. One that cannot be sent has its dumped value,
     or is left out if the model excludes it."""
     cls: Any = type(value)
@@ -82,7 +83,7 @@ def own_values(value: Any, writer: Writer) -> dict[str, Any]:
     return own
 
 
-def _can_send(value: Any, writer: Writer, *doubtful: Any) -> bool:
+def _can_send(value: Any, writer: Output, *doubtful: Any) -> bool:
     """Return False if a part of the value has a row that refuses it, or one of ``doubtful``."""
     if type(value) in (dict, list, tuple, set, frozenset, deque):
         parts = [*value, *value.values()] if type(value) is dict else value
@@ -91,7 +92,7 @@ def _can_send(value: Any, writer: Writer, *doubtful: Any) -> bool:
     return type(value) in NATIVE or writer.kind_of(type(value))[1] not in refused
 
 
-def _dump(model: Any, writer: Writer, **options: Any) -> Any:
+def _dump(model: Any, writer: Output, **options: Any) -> Any:
     """Return the dump, with the JSON form of each part that cannot be sent, such as a URL. For a
     table, too, the model's own JSON form comes first. The JSON form of the whole model would turn
     dates and bytes into strings."""
@@ -131,7 +132,7 @@ def _dump(model: Any, writer: Writer, **options: Any) -> Any:
     return sendable(encoded(dump, model))
 
 
-def _write_secret(secret: Any, writer: Writer) -> tuple[Any]:
+def _write_secret(secret: Any, writer: Output) -> tuple[Any]:
     if not writer.is_request:
         raise refusal_of(secret, "send its get_secret_value()")
     return (secret.get_secret_value(),)

@@ -12,8 +12,7 @@ from typing import Any
 
 from msgpack import Packer
 
-from balancer.values.budget import Budget
-from balancer.values.writer import Packable
+from balancer.values.budget import Budget, Packable
 from balancer.wire.encoding import WireError
 
 DIMENSIONS_MAX = 31

@@ -5,8 +5,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
-from typing import Any, NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn, Protocol
 
+from balancer.values.registry import Kind
 from balancer.values.unsendable import Unsendable, refusal_of
 
 INVALID = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RecursionError)
@@ -17,6 +18,19 @@ ANY_FAULT = (Exception, SystemExit)
 
 def first_part(_: Any, plain: Any, *details: Any) -> Any:
     return plain
+
+
+class Output(Protocol):
+    """What a row may use of the writer. ``writer.py`` explains each member."""
+
+    copies_arrays: bool
+    is_plain: bool
+    is_request: bool
+    is_trial: bool
+
+    def kind_of(self, cls: type) -> Kind: ...
+
+    def memory(self, array: Any) -> Any: ...
 
 
 class Row(NamedTuple):

@@ -7,11 +7,12 @@ from typing import Any
 
 from msgpack import ExtType
 
-from balancer.values import arrays, classes, models, pandas_values, registry, standard_types
+from balancer.values import arrays, classes, models, registry, standard_types
 from balancer.values.plain_numbers import Numbers
-from balancer.values.rows import ANY_FAULT, INVALID, Row, Tag, encoded, library, refuse
+from balancer.values.rows import ANY_FAULT, INVALID, Output, Row, Tag, encoded, library, refuse
+from balancer.values.tabular import pandas_values
 from balancer.values.unsendable import refusal_of
-from balancer.values.writer import TAG_CODE, Writer
+from balancer.wire.payloads import TAG_CODE
 
 KINDS_MAX = 4096
 """A program may make classes without end, so the cache of their kinds has a limit."""
@@ -72,7 +73,7 @@ def _listed_row(cls: type) -> Row | None:
     return _BY_CLASS.get(cls) or _BY_CLASS.get(f"{cls.__module__.partition('.')[0]}.{cls.__name__}")
 
 
-def _as_base(base: type, write: Callable[[Any, Any], Any], value: Any, writer: Writer) -> Any:
+def _as_base(base: type, write: Callable[[Any, Any], Any], value: Any, writer: Output) -> Any:
     """Write an object as its base class, if it holds nothing more than that."""
     state: Any = None if writer.is_plain else object.__getstate__(value)
     attributes, slots = state if type(state) is tuple else (state, ())
@@ -81,7 +82,7 @@ def _as_base(base: type, write: Callable[[Any, Any], Any], value: Any, writer: W
     return write(value, writer)
 
 
-def _as_dict(value: Any, writer: Writer) -> dict[Any, Any]:
+def _as_dict(value: Any, writer: Output) -> dict[Any, Any]:
     for name in ("getlist", "getall", "get_list"):  # as in the forms and headers of web frameworks
         can_repeat = hasattr(type(value), name) and not writer.is_plain
         if can_repeat and any(len(getattr(value, name)(key)) > 1 for key in value):

@@ -14,6 +14,8 @@ from balancer.wire.encoding import Blob, WireError
 MARK = 0xC1
 """No msgpack value begins with this byte, so a marked payload cannot be taken for a plain one."""
 HEAD = Struct(">BBII")
+TAG_CODE = 87
+"""The code of the msgpack extension that a tag is."""
 
 TAGGED = 1
 """The msgpack has *tags*, which name Python types (see ``values/writer.py``)."""

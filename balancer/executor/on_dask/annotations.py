@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from balancer.executor.pickling import plain_loads
+from balancer.executor.pickles.pickling import plain_loads
 
 
 @dataclass(frozen=True)

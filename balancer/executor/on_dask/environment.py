@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from hashlib import sha256
 from traceback import walk_stack
 
-from balancer.executor.pickling import MAIN_NAMES
+from balancer.executor.pickles.pickling import MAIN_NAMES
 from balancer.executor.worker_main import warnings
 
 DIFFERS = (

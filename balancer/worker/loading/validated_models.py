@@ -13,9 +13,9 @@ import pydantic
 from pydantic_core import SchemaValidator
 
 from balancer.text.printable_text import excerpt
-from balancer.values.classes import has_fields, is_same, module_of, short_name
+from balancer.values.classes import has_fields, module_of, short_name
 from balancer.values.models import nodes_of, own_values
-from balancer.values.payloads import pack_value
+from balancer.values.payloads import is_same, pack_value
 from balancer.values.rows import checked
 from balancer.values.writer import Writer
 from balancer.wire.encoding import WireError

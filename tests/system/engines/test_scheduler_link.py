@@ -8,7 +8,7 @@ import pytest
 from distributed import Client
 
 from balancer.executor.on_dask.scheduler_link import SchedulerLink
-from balancer.executor.pickling import Deferred, plain_dumps
+from balancer.executor.pickles.pickling import Deferred, plain_dumps
 from tests.support.machines.dask_site import dask_site
 from tests.support.waiting import wait_until
 

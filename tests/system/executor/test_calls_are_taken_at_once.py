@@ -13,6 +13,8 @@ import pytest
 from balancer import Executor
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.newest_python
+
 
 @pytest.fixture(scope="module")
 def executor():

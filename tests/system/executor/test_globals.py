@@ -5,7 +5,7 @@ from textwrap import dedent, indent
 
 import pytest
 
-from balancer.executor.worker_globals import BOTH, HELD, SAME_NUMBERS
+from balancer.executor.pickles.worker_globals import BOTH, HELD, SAME_NUMBERS
 from tests.system.executor.scripts import output_of
 
 pytestmark = pytest.mark.newest_python

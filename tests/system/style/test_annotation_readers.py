@@ -16,9 +16,8 @@ READING_NAMES = {
 OTHER_USES = {
     ("balancer.client.call", "CallOptions.__annotations__"),
     ("balancer.client.remote_function", "FunctionOptions.__annotations__"),
-    ("balancer.executor.value_pickler", "alias.__value__"),
+    ("balancer.executor.pickles.value_pickler", "alias.__value__"),
     ("balancer.executor.on_dask.task", "dask.get_annotations"),
-    ("balancer.worker.loading.validation", "pydantic.ConfigDict.__annotations__"),
     ("balancer.worker.loading.validation", "stand_in.__annotations__"),
 }
 """The uses that read no annotation of a user's code. The pickler copies an alias as it is, wherever

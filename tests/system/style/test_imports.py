@@ -105,7 +105,7 @@ def test_nothing_is_imported_in_the_middle_of_a_request(folder):
 
 
 def test_no_module_uses_a_name_that_could_run_code_from_a_peer():
-    for module in SOURCES.keys() - {"balancer.executor.pickling"}:
+    for module in SOURCES.keys() - {"balancer.executor.pickles.pickling"}:
         nodes = ast.walk(tree_of(module))
         names = {getattr(node, "id", None) or getattr(node, "attr", None) for node in nodes}
         assert names & RUNS_WHAT_A_PEER_SENDS == set(), module
@@ -120,6 +120,8 @@ ALLOWED_IN_TESTS = {
     # The quick tier plays a few seeds of the simulation.
     "tests.unit.core": ("tests.faults.simulation.",),
     "tests.unit.server.reports": ("tests.faults.simulation.",),
+    # The comparison with an earlier release draws its values as the fuzzer does.
+    "tests.system.values": ("tests.faults.fuzz.guided.",),
     # The plugins are tested in runs of pytest on files outside tests/.
     "tests.system.testing": ("tests.conftest",),
     # The generated parts of the manual are compared with what their generator writes.

@@ -11,7 +11,7 @@ from balancer.values.unsendable import Unsendable
 from tests.support.processes import PROJECT
 from tests.support.values.plain_forms import plain_form
 from tests.support.values.samples import DAY, Box
-from tests.unit.values.sending import sent
+from tests.support.values.sending import sent
 
 
 @pytest.mark.slow

@@ -9,8 +9,8 @@ from balancer.values.payloads import pack_value, unpack_value
 from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer, shorten
 from tests.support.values.samples import TYPED
+from tests.support.values.sending import sent
 from tests.support.values.strategies import TYPED_VALUES
-from tests.unit.values.sending import sent
 
 
 @pytest.mark.slow

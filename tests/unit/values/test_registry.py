@@ -9,7 +9,7 @@ from balancer import register_type
 from balancer.values import registry
 from balancer.wire.encoding import WireError
 from tests.support.values.plain_forms import plain_form
-from tests.unit.values.sending import Unregistered, sent
+from tests.support.values.sending import Unregistered, sent
 
 
 def test_a_registration_that_cannot_work_is_refused():

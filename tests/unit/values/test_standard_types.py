@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo, available_timezones
 import pytest
 
 from balancer.values.payloads import unpack_value
-from tests.unit.values.sending import sent, tagged, written_by_hand
+from tests.support.values.sending import sent, tagged, written_by_hand
 
 
 def test_a_repeated_hour_keeps_its_zone_and_instant():

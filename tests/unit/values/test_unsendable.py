@@ -5,7 +5,7 @@ import pytest
 
 from balancer.values.payloads import pack_value
 from balancer.values.unsendable import Unsendable
-from tests.unit.values.sending import Unregistered
+from tests.support.values.sending import Unregistered
 
 
 @pytest.mark.parametrize(

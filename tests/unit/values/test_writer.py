@@ -16,7 +16,7 @@ from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import WireError
 from tests.support.values.plain_forms import plain_form
 from tests.support.values.samples import DAY, PAIRS, Box
-from tests.unit.values.sending import Unregistered, sent
+from tests.support.values.sending import Unregistered, sent
 
 Point = namedtuple("Point", "x y")
 Level = IntEnum("Level", "LOW HIGH")

@@ -19,7 +19,7 @@ from balancer.wire.encoding import WireError
 from balancer.worker.loading.validated_models import Models
 from balancer.worker.loading.validation import argument_validator
 from tests.support.values.plain_forms import flattened, plain_form
-from tests.unit.values.sending import tagged, written_by_hand
+from tests.support.values.sending import tagged, written_by_hand
 
 Item = TypeVar("Item")
 

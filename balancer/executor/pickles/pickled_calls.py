@@ -12,33 +12,41 @@
 import os
 from collections.abc import Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
 from balancer.executor.channel import SMALL_BYTES, Message
-from balancer.executor.pickling import Parts, message_of
+from balancer.executor.pickles.pickling import Parts, message_of
 
 BLOCK_BYTES = 4096
 COPIED_BYTES_MAX = 32 * 1024 * 1024
 """How much the waiting calls may take before it pays to look for equal blocks."""
 
 
-@dataclass(slots=True, weakref_slot=True, eq=False)
 class MapFunction:
     """The function of a ``map``, as it was when ``map`` was called."""
 
-    message: Message
-    is_kept: bool
-    """True if a worker loads it once. One that can be imported but has a state, such as a bound
-    method, is loaded for each call, as in ProcessPoolExecutor."""
-    sender: object = None
-    objects: Sequence[Any] = ()
-    """The function, and the objects in its pickle that equal only themselves. An argument that is
-    one of these is sent as its place here, so that it stays the same object."""
-    places: dict[int, int] = field(default_factory=dict)
-    handles: Sequence[Any] = ()
-    token: bytes = field(default_factory=lambda: os.urandom(8))
+    def __init__(
+        self,
+        message: Message,
+        is_kept: bool,
+        sender: object = None,
+        objects: Sequence[Any] = (),
+        places: dict[int, int] | None = None,
+        handles: Sequence[Any] = (),
+        token: bytes = b"",
+    ) -> None:
+        self.message = message
+        self.is_kept = is_kept
+        """True if a worker loads it once. One that can be imported but has a state, such as a bound
+        method, is loaded for each call, as in ProcessPoolExecutor."""
+        self.sender = sender
+        self.objects = objects
+        """The function, and the objects in its pickle that equal only themselves. An argument that
+        is one of these is sent as its place here, so that it stays the same object."""
+        self.places = places or {}
+        self.handles = handles
+        self.token = token or os.urandom(8)
 
 
 map_function: ContextVar[MapFunction | None] = ContextVar("map_function", default=None)
@@ -46,23 +54,25 @@ map_function: ContextVar[MapFunction | None] = ContextVar("map_function", defaul
 function, because a subclass may override it."""
 
 
-@dataclass(slots=True, weakref_slot=True)
 class _Block:
-    data: bytes
+    __slots__ = ("__weakref__", "data")
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
 
 
 class PickledCall(NamedTuple):
-    pickle: Message | list[list[_Block]] | BaseException
+    pickled: Message | list[list[_Block]] | BaseException
     """The pickle, or the error with which the call is to fail because it cannot be pickled."""
     function: MapFunction | None = None
     handles: Sequence[Any] = ()
 
     def message(self) -> Message:
-        if isinstance(self.pickle, BaseException):
-            raise self.pickle
-        if not isinstance(self.pickle, list):
-            return self.pickle
-        return message_of([[one.data for one in part] for part in self.pickle])
+        if isinstance(self.pickled, BaseException):
+            raise self.pickled
+        if not isinstance(self.pickled, list):
+            return self.pickled
+        return message_of([[one.data for one in part] for part in self.pickled])
 
 
 _blocks: WeakValueDictionary[bytes, _Block] = WeakValueDictionary()

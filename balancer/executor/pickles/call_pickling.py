@@ -20,14 +20,14 @@ from functools import partial
 from multiprocessing import spawn
 from typing import Any, cast
 
-from balancer.executor import pickling
-from balancer.executor.call_references import Imports, References
 from balancer.executor.channel import Message
-from balancer.executor.initializer_globals import InitializerGlobals
-from balancer.executor.loaded_calls import second
-from balancer.executor.name_or_value import Sender
-from balancer.executor.pickled_calls import MapFunction, PickledCall, kept, map_function
-from balancer.executor.pickling import (
+from balancer.executor.pickles import pickling
+from balancer.executor.pickles.call_references import Imports, References
+from balancer.executor.pickles.initializer_globals import InitializerGlobals
+from balancer.executor.pickles.loaded_calls import second
+from balancer.executor.pickles.name_or_value import Sender
+from balancer.executor.pickles.pickled_calls import MapFunction, PickledCall, kept, map_function
+from balancer.executor.pickles.pickling import (
     Deferred,
     Parts,
     Reducers,
@@ -135,9 +135,10 @@ class CallSender(Sender):
             # Put repeated arguments first, so that their part of the pickle has the same bytes.
             value = Deferred(second, (job[0], [one for one in arguments if id(one) in latest]), job)
         parts = self.pickled(value, references)
-        pickle = kept(parts, calls_ahead) if calls_ahead else message_of(parts)
-        self._latest_arguments = {id(one): one for one in arguments} if type(pickle) is list else {}
-        return PickledCall(pickle, function, references.handles)
+        pickled = kept(parts, calls_ahead) if calls_ahead else message_of(parts)
+        has_blocks = type(pickled) is list
+        self._latest_arguments = {id(one): one for one in arguments} if has_blocks else {}
+        return PickledCall(pickled, function, references.handles)
 
     def pickled(self, value: Any, references: Any = None) -> Parts:
         cloudpickle = sys.modules.get("cloudpickle")
@@ -147,7 +148,7 @@ class CallSender(Sender):
         return super().pickled(value, references)
 
     def by_value(self, references: Any, file: Any, take_buffer: Any) -> Any:
-        from balancer.executor.call_by_value import CallPickler, WatchingPickler
+        from balancer.executor.pickles.call_by_value import CallPickler, WatchingPickler
 
         if references is None:
             return CallPickler(file, take_buffer, self, None)

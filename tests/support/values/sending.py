@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import msgpack
 
 from balancer.values.payloads import pack_value, unpack_value
-from balancer.values.writer import TAG_CODE
+from balancer.wire.payloads import TAG_CODE
 from tests.support.values.plain_forms import marked
 
 

@@ -13,7 +13,7 @@ from types import FunctionType
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from balancer.executor.initializer_globals import (
+from balancer.executor.pickles.initializer_globals import (
     Change,
     InitializerGlobals,
     Key,
@@ -22,7 +22,7 @@ from balancer.executor.initializer_globals import (
     is_own,
     module_of,
 )
-from balancer.executor.pickling import (
+from balancer.executor.pickles.pickling import (
     MAIN_NAMES,
     CachedFunction,
     digest,

@@ -14,7 +14,7 @@ from functools import lru_cache, partial
 from types import CodeType, FunctionType, MethodType, ModuleType, NoneType
 from typing import Any
 
-from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, CachedFunction, digest
+from balancer.executor.pickles.pickling import DEFINITIONS, MAIN_NAMES, CachedFunction, digest
 
 Owner = str | type
 Key = tuple[Owner, str]

@@ -6,10 +6,15 @@ from collections.abc import Container
 from types import ModuleType
 from typing import Any
 
-from balancer.executor.initializer_globals import is_own
-from balancer.executor.loaded_calls import handle_at, object_of_map
-from balancer.executor.pickled_calls import MapFunction
-from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, equals_only_itself, is_handle
+from balancer.executor.pickles.initializer_globals import is_own
+from balancer.executor.pickles.loaded_calls import handle_at, object_of_map
+from balancer.executor.pickles.pickled_calls import MapFunction
+from balancer.executor.pickles.pickling import (
+    DEFINITIONS,
+    MAIN_NAMES,
+    equals_only_itself,
+    is_handle,
+)
 
 RELOADED = (
     "the module {!r} was reloaded, but the Executor's workers may still have its old code: make a "

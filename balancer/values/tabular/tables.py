@@ -8,17 +8,16 @@ from functools import cache
 from typing import Any
 
 from balancer.values.budget import Budget
-from balancer.values.plain_tables import count_columns
-from balancer.values.rows import library
-from balancer.values.table_columns import read_axis, read_column, write_axis, write_column
+from balancer.values.rows import Output, library
+from balancer.values.tabular.plain_tables import count_columns
+from balancer.values.tabular.table_columns import read_axis, read_column, write_axis, write_column
 from balancer.values.unsendable import Unsendable
-from balancer.values.writer import Writer
 
 _INDEX = "the index (reset_index() turns it into a column)"
 _HEADER = "the column labels (rename(columns=str) turns them into strings)"
 
 
-def _in_place(place: str, write: Any, part: Any, writer: Writer) -> Any:
+def _in_place(place: str, write: Any, part: Any, writer: Output) -> Any:
     """Write a part of a table, and name it in an error."""
     try:
         return write(part, writer)
@@ -40,7 +39,7 @@ def _with_extras(table: Any, attrs: dict[Any, Any], allows_duplicates: bool) -> 
     return table if allows_duplicates else table.set_flags(allows_duplicate_labels=False)
 
 
-def write_frame(frame: Any, writer: Writer) -> tuple[Any, ...]:
+def write_frame(frame: Any, writer: Output) -> tuple[Any, ...]:
     index = _in_place(_INDEX, write_axis, frame.index, writer)
     header = _in_place(_HEADER, write_axis, frame.columns, writer)
     for name, column in frame.items() if writer.is_trial else ():
@@ -86,7 +85,7 @@ def _frame_maker() -> Any:
     return from_blocks
 
 
-def write_series(series: Any, writer: Writer) -> tuple[Any, ...]:
+def write_series(series: Any, writer: Output) -> tuple[Any, ...]:
     index = _in_place(_INDEX, write_axis, series.index, writer)
     column = _in_place(_column_named(series.name), write_column, series._values, writer)
     return series.name, column, index, *_extras_of(series)

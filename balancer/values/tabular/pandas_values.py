@@ -3,11 +3,11 @@
 from datetime import timezone
 from typing import Any
 
-from balancer.values import tables
-from balancer.values.plain_tables import labels_of, plain_frame, plain_series
 from balancer.values.rows import Row, checked, library
 from balancer.values.standard_types import duration_text, find_zone
-from balancer.values.table_columns import read_axis, write_axis
+from balancer.values.tabular import tables
+from balancer.values.tabular.plain_tables import labels_of, plain_frame, plain_series
+from balancer.values.tabular.table_columns import read_axis, write_axis
 
 
 def _write_timestamp(value: Any, _: Any) -> tuple[Any, ...]:

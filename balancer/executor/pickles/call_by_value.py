@@ -10,8 +10,8 @@ from pkgutil import resolve_name
 from types import FunctionType, NoneType, SimpleNamespace
 from typing import Any
 
-from balancer.executor import worker_globals
-from balancer.executor.initializer_globals import (
+from balancer.executor.pickles import worker_globals
+from balancer.executor.pickles.initializer_globals import (
     Change,
     InitializerGlobals,
     Key,
@@ -21,9 +21,9 @@ from balancer.executor.initializer_globals import (
     module_of,
     names_in,
 )
-from balancer.executor.name_or_value import Sender
-from balancer.executor.pickling import MAIN_NAMES, Deferred
-from balancer.executor.value_pickler import Reduced, ValuePickler
+from balancer.executor.pickles.name_or_value import Sender
+from balancer.executor.pickles.pickling import MAIN_NAMES, Deferred
+from balancer.executor.pickles.value_pickler import Reduced, ValuePickler
 from balancer.process.supported_python import assumption
 
 _PLAIN = (NoneType, bool, int, float, str, bytes, tuple, list, dict, set)

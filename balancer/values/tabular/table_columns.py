@@ -16,11 +16,10 @@ from typing import Any
 
 from balancer.values.arrays import from_memory, is_number
 from balancer.values.budget import Budget
-from balancer.values.plain_tables import values_of
-from balancer.values.rows import checked, library
+from balancer.values.rows import Output, checked, library
 from balancer.values.standard_types import find_zone
+from balancer.values.tabular.plain_tables import values_of
 from balancer.values.unsendable import SURROGATE, Unsendable
-from balancer.values.writer import Writer
 
 _PERIOD = re.compile(r"period\[[\w-]{1,32}\]", re.ASCII)
 _OFFSET = re.compile(r"UTC([+-]\d\d:\d\d)?")
@@ -35,7 +34,7 @@ _name_of = lru_cache(256)(str)
 # --- writing --------------------------------------------------------------------------------------
 
 
-def write_column(array: Any, writer: Writer) -> list[Any]:
+def write_column(array: Any, writer: Output) -> list[Any]:
     """Return the form of an array of NumPy or pandas. Raise Unsendable with a conversion."""
     numpy, pandas, dtype = library("numpy"), library("pandas"), array.dtype
     if isinstance(dtype, numpy.dtype):
@@ -74,7 +73,7 @@ def write_column(array: Any, writer: Writer) -> list[Any]:
     raise Unsendable(f"the dtype {dtype} cannot be sent; convert it with {_conversion(dtype)}")
 
 
-def _cells(cells: list[Any], writer: Writer) -> list[Any]:
+def _cells(cells: list[Any], writer: Output) -> list[Any]:
     """Return the cells. During the search for a fault, raise Unsendable if one has it."""
     try:
         if writer.is_trial:
@@ -104,7 +103,7 @@ def _conversion(dtype: Any) -> str:
     return "astype(object)"
 
 
-def _write_joined(chunks: Any, writer: Writer) -> tuple[Any, Any, Any]:
+def _write_joined(chunks: Any, writer: Output) -> tuple[Any, Any, Any]:
     """Return the gaps, the offsets and the UTF-8 of Arrow's strings. A slice still holds the text
     of its parent, and a gap may hold masked text, so both are left out."""
     texts, gaps = chunks.chunk(0) if chunks.num_chunks == 1 else chunks.combine_chunks(), b""
@@ -131,7 +130,7 @@ def _is_known_zone(name: str) -> bool:
     return bool(_OFFSET.fullmatch(name) or find_zone(name))
 
 
-def write_axis(axis: Any, writer: Writer) -> list[Any]:
+def write_axis(axis: Any, writer: Output) -> list[Any]:
     pandas = library("pandas")
     if type(axis) is pandas.RangeIndex:
         return ["range", axis.name, axis.start, axis.stop, axis.step]

@@ -6,9 +6,9 @@ side.
 
 from typing import Any
 
-from balancer.executor import worker_globals
 from balancer.executor.channel import Message
-from balancer.executor.pickling import loads
+from balancer.executor.pickles import worker_globals
+from balancer.executor.pickles.pickling import loads
 
 FUNCTION, KEPT_FUNCTION, FORGET, HANDLES = NOTICES = b"f", b"k", b"x", b"h"
 """The first byte of each kind of notice. No pickle begins with one of these. The first three are

@@ -13,8 +13,14 @@ from typing import Any, ForwardRef, TypeVar
 
 import cloudpickle
 
-from balancer.executor import pickling, worker_globals
-from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, CachedFunction, Deferred, has_name
+from balancer.executor.pickles import pickling, worker_globals
+from balancer.executor.pickles.pickling import (
+    DEFINITIONS,
+    MAIN_NAMES,
+    CachedFunction,
+    Deferred,
+    has_name,
+)
 
 Reduced = tuple[Any, ...]
 _UNDEFINED = NameError, AttributeError

@@ -8,9 +8,10 @@ from collections import Counter
 from itertools import pairwise
 from typing import Any
 
-from balancer.values.budget import Budget
+from msgpack import packb
+
+from balancer.values.budget import Budget, Packable
 from balancer.values.plain_numbers import numbers_in
-from balancer.values.writer import PlainWriter
 
 _INT_BYTES = 40
 
@@ -54,9 +55,15 @@ def _looked_up(budget: Budget, column: Any, labels: dict[int, Any]) -> list[Any]
     codes = values_of(budget, column)
     if budget.room_bytes < math.inf:  # one byte can stand for a long label
         for code, count in Counter(codes).items():
-            writer = PlainWriter(room_bytes=budget.room_bytes)
-            budget.spend(count * len(writer.pack(labels.get(code))))
+            budget.spend(count * _size_of(labels.get(code), budget))
     return [*map(labels.get, codes)]
+
+
+def _size_of(label: Any, budget: Budget) -> int:
+    def stand_in(part: Any) -> Any:
+        return part.pack(budget) if isinstance(part, Packable) else None
+
+    return len(packb(label, default=stand_in))
 
 
 def labels_of(budget: Budget, form: Any) -> list[Any]:

@@ -11,7 +11,7 @@ from types import MethodType
 from typing import Any, Never
 
 from balancer.executor.channel import Message
-from balancer.executor.pickling import (
+from balancer.executor.pickles.pickling import (
     MAIN_NAMES,
     PROTOCOL,
     NamePickler,
@@ -72,7 +72,7 @@ class Sender:
         return pickler
 
     def by_value(self, references: Any, file: Any, take_buffer: Any) -> Any:
-        from balancer.executor.value_pickler import ValuePickler
+        from balancer.executor.pickles.value_pickler import ValuePickler
 
         return ValuePickler(file, take_buffer, self)
 

@@ -1,0 +1,1 @@
+"""Pickle and load the calls of an ``Executor``, with their functions, globals and results."""

@@ -1,0 +1,1 @@
+"""Send the tables, series, indexes and times of pandas."""
