@@ -32,6 +32,8 @@ class Output(Protocol):
 
     def memory(self, array: Any) -> Any: ...
 
+    def raise_fault(self, value: Any) -> None: ...
+
 
 class Row(NamedTuple):
     """How the objects of some classes are sent. A *form* is the values that stand for an object."""

@@ -154,7 +154,8 @@ def has_cloudpickle() -> bool:
 
 
 def equals_only_itself(value: Any) -> bool:
-    return bool(type(value).__eq__ == object.__eq__)
+    kind: Any = type(value)
+    return bool(kind.__eq__ == object.__eq__)
 
 
 def has_name(definition: Any) -> bool:
