@@ -52,7 +52,8 @@ def dashboard(cluster: FakeCluster) -> Iterator[Dashboard]:
 def page(browser: Browser, dashboard: Dashboard, cluster: FakeCluster) -> Iterator[Browser]:
     before = cluster.status
     browser.open(dashboard.url)
-    browser.wait_for_text(FIRST, "idle")
+    # The dashboard may still show what the previous test has changed.
+    wait_until(lambda: browser.count('.tile:is([data-state="idle"], [data-state="busy"])') == 60)
     yield browser
     browser.run("sessionStorage.clear()")
     browser.open("about:blank")
@@ -104,7 +105,7 @@ def test_the_header_names_a_pool_without_workers(page: Browser, cluster: FakeClu
 
 
 def test_the_load_and_the_errors_of_many_workers_show(page: Browser) -> None:
-    assert "45 of 160 lanes in use" in page.text('[aria-label="Pool lanes"] .pool-head')
+    page.wait_for_text('[aria-label="Pool lanes"] .pool-head', "45 of 160 lanes in use")
     assert "3 of 8" in page.text('[data-worker="lanes-1"]')
     assert "12 errors" in page.text('[data-worker="slow-7"]')
     assert "error" not in page.text(FIRST)
