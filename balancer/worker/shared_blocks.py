@@ -1,4 +1,4 @@
-"""Note the blocks of ``SharedMemory`` that a worker has created and still has open, so that its
+"""Note the blocks of ``SharedMemory`` that a worker has created and has not closed, so that its
 supervisor can free them when the worker has ended (``containment/temp_dirs.py``). Linux only.
 
 Python's resource tracker cannot do that job. It is killed with the worker, and if it is quicker, it
@@ -19,7 +19,7 @@ MODULE = "multiprocessing.shared_memory"
 def note_blocks(temp_prefix: str) -> None:
     """Make the imported MODULE report to the supervisor in place of the resource tracker."""
     kind, tracker = sys.modules[MODULE].SharedMemory, sys.modules[MODULE].resource_tracker
-    init, close = kind.__init__, kind.close
+    init, close, delete = kind.__init__, kind.close, kind.__del__
     register, unregister = tracker.register, tracker.unregister
 
     def forget(name: str) -> None:
@@ -41,6 +41,10 @@ def note_blocks(temp_prefix: str) -> None:
             forget(block.name)
         close(block)
 
+    def on_delete(block: Any) -> None:
+        vars(block).pop("_creator_pid", 0)  # Python closes it, and so hands it to nobody
+        delete(block)
+
     def on_unregister(name: str, rtype: str) -> None:
         if rtype == "shared_memory":
             forget(name)
@@ -48,5 +52,6 @@ def note_blocks(temp_prefix: str) -> None:
             register(name, rtype)
         unregister(name, rtype)
 
-    kind.__init__, kind.close, tracker.unregister = on_init, on_close, on_unregister
+    kind.__init__, kind.close, kind.__del__ = on_init, on_close, on_delete
+    tracker.unregister = on_unregister
     tracker.register = lambda name, rtype: rtype == "shared_memory" or register(name, rtype)

@@ -20,6 +20,10 @@ class Jobs:
         self.kept.append(SharedMemory(name, create=True, size=1))
         return name
 
+    def drop(self, name):
+        SharedMemory(name, create=True, size=1)
+        return name
+
     def keep_untracked(self, name):
         self.keep(name)
         resource_tracker.unregister(f"/{name}", "shared_memory")

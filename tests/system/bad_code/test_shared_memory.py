@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from balancer import Cluster
 from tests.support.containment.clusters import local
 from tests.support.waiting import wait_until
 
@@ -47,3 +48,11 @@ def test_only_the_blocks_that_a_dead_worker_has_created_and_holds_are_freed(
         left = {block.name.removeprefix(stem) for block in BLOCKS.glob(f"{stem}*")}
         assert left == {"open", "hand_over", "keep_untracked", "reused", "later"}
         assert not [*tmp_path.glob(f"*{stem}*")]
+
+
+def test_an_orderly_stop_frees_the_blocks_that_the_worker_has_not_closed(stem):
+    with Cluster("tests.system.bad_code.block_jobs:Jobs", workers=1) as cluster:
+        for route in ("hand_over", "keep", "drop"):
+            cluster.call(stem + route, route=route)
+        assert len([*BLOCKS.glob(f"{stem}*")]) == 3
+    assert [block.name for block in BLOCKS.glob(f"{stem}*")] == [f"{stem}hand_over"]
