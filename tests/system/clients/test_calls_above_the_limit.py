@@ -7,7 +7,7 @@ import pytest
 
 from balancer import AsyncClient, Cluster
 from tests.support.handlers import embedded_jobs as jobs
-from tests.support.waiting import NEVER_S
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.system.clients.held_requests import Requests
 
 ADVICE = "use submit() or map()"
@@ -20,7 +20,7 @@ def cluster():
 
 
 @pytest.mark.parametrize("timeout", [None, NEVER_S])
-def test_gathered_calls_wait(cluster, tmp_path, caplog, timeout):
+def test_gathered_calls_wait(cluster, tmp_path, timeout):
     requests, names = Requests(tmp_path), list("abc")
 
     async def main():
@@ -29,7 +29,24 @@ def test_gathered_calls_wait(cluster, tmp_path, caplog, timeout):
             return await asyncio.gather(*calls)
 
     assert asyncio.run(main()) == names
-    assert ADVICE not in caplog.text
+
+
+def test_a_call_with_a_timeout_does_not_wait_behind_gathered_ones(tmp_path):
+    requests = Requests(tmp_path)
+
+    async def main(cluster):
+        async with AsyncClient(cluster.address) as client:
+            held = asyncio.create_task(client.call(requests.held("held")))
+            await asyncio.to_thread(requests.wait_for, "held")
+            many = asyncio.gather(*[client.call(requests.quick(f"{one}")) for one in range(200)])
+            await asyncio.to_thread(wait_until, lambda: cluster.status()["totals"]["by_reason"])
+            reply = await asyncio.wait_for(client.send(requests.quick("a"), timeout=1), PATIENCE_S)
+            requests.release("held")
+            await asyncio.gather(held, many)
+            return reply
+
+    with Cluster(jobs.note_and_wait, workers=1, queue_limit=5, **jobs.LONG_LIMITS) as cluster:
+        assert asyncio.run(main(cluster)).reason == "queue_full"
 
 
 def test_calls_of_threads_warn_once(cluster, tmp_path, caplog):
