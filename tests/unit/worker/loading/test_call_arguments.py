@@ -90,6 +90,16 @@ def test_any_other_map_arrives_whole(parameters, request_):
     assert served.call(request_) == served.function(request_)
 
 
+def test_a_task_with_one_text_parameter_refuses_only_the_map_that_names_it():
+    @task
+    def length(text: str):
+        return text
+
+    assert called_with(length, {"other": "a"}) == {"other": "a"}
+    with pytest.raises(BadRequest, match=r"could be the argument 'text'.*unpack=True"):
+        called_with(length, {"text": "a"})
+
+
 @dataclass
 class Query:
     text: str = ""
