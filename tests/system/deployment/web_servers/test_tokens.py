@@ -58,7 +58,7 @@ def test_a_client_that_still_sends_its_body_sees_the_refusal(tmp_path):
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
 def test_the_command_in_the_overview_sends_the_token(cluster):
-    command = cluster.ask("http").text.splitlines()[0]
+    command = cluster.ask("http").text.splitlines()[0].replace("YOUR_JSON", "1")
     assert TOKEN not in command
     headers = subprocess.check_output(
         ["sh", "-c", f"{command} --silent --include --cacert tls_cert"],
