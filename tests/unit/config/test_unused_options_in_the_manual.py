@@ -36,6 +36,10 @@ def commands_of(page):
             yield shlex.split(line)
 
 
+def is_module_of_the_manual(word):
+    return any(block.file_name == f"{word}.py" for page in MANUAL for block in page.blocks)
+
+
 def warnings_of(words):
     arguments = parse_cluster(words)
     config = load(arguments.flags, arguments.handlers, {})
@@ -49,6 +53,7 @@ def test_a_page_has_no_setting_without_effect(page, tmp_path, monkeypatch, capsy
     # Let the files of keys, tokens and certificates be missing. The pages are written for Linux.
     monkeypatch.setattr(consistency, "_check_key", lambda _: None)
     monkeypatch.setattr(consistency, "_check_web_access", lambda _: None)
+    monkeypatch.setattr("balancer.cli.arguments._may_be_module", is_module_of_the_manual)
     monkeypatch.setattr("sys.platform", "linux")
     monkeypatch.setattr("os.environ", {})
     with chdir(tmp_path):

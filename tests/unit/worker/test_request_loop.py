@@ -73,4 +73,5 @@ def test_a_worker_reports_max_requests_once_and_serves_on() -> None:
         assert worker.event() == {"event": "worn", "why": "served 3 requests"}
         worker.process.terminate()
         assert worker.exit_code() == 0
+        assert worker.event() == {"event": "closed"}
         assert worker.launcher.recv(100) == b""
