@@ -67,6 +67,8 @@ class References:
 
     def reduce(self, value: Any, reducers: Container[type]) -> Any:
         """Return how to pickle a reference to the value, or None if the pickle must contain it."""
+        if value is object_of_map:  # it is in each call of a map, and needs none of the checks
+            return value.__name__
         function, kind = self._function, type(value)
         if function and (place := function.places.get(id(value))) is not None:
             return object_of_map, (function.token, place)

@@ -12,6 +12,7 @@
 import os
 from collections.abc import Sequence
 from contextvars import ContextVar
+from itertools import chain
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
@@ -81,10 +82,10 @@ _blocks: WeakValueDictionary[bytes, _Block] = WeakValueDictionary()
 def kept(parts: Parts, calls_ahead: int) -> Message | list[list[_Block]]:
     """Return a copy of a pickle for a call that has to wait behind this many others. It stays in
     memory, because a file for each would use up the descriptors."""
-    size_bytes = sum(len(chunk) for part in parts for chunk in part)
+    size_bytes = sum(map(len, chain(*parts)))
     is_shared = size_bytes > BLOCK_BYTES and size_bytes * calls_ahead > COPIED_BYTES_MAX
     if not is_shared and size_bytes <= SMALL_BYTES:
-        return message_of(parts)
+        return b"".join(parts[0])  # a buffer beside the pickle is never so small
     if not is_shared:
         return [[_Block(bytes(chunk)) for chunk in part] for part in parts]
     return [[block for chunk in part for block in _shared(bytes(chunk))] for part in parts]
