@@ -1,4 +1,4 @@
-"""Above ``client_limit``, an awaited call waits, and a blocking one is refused with a warning."""
+"""Above ``client_limit``, many awaited calls wait, and other calls are refused."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
@@ -21,7 +21,7 @@ def cluster():
 
 @pytest.mark.parametrize("timeout", [None, NEVER_S])
 def test_gathered_calls_wait(cluster, tmp_path, timeout):
-    requests, names = Requests(tmp_path), list("abc")
+    requests, names = Requests(tmp_path), [*map(str, range(80))]
 
     async def main():
         async with AsyncClient(cluster.address) as client:
@@ -29,6 +29,20 @@ def test_gathered_calls_wait(cluster, tmp_path, timeout):
             return await asyncio.gather(*calls)
 
     assert asyncio.run(main()) == names
+
+
+def test_one_of_a_few_awaited_calls_is_refused(cluster, tmp_path):
+    requests = Requests(tmp_path)
+
+    async def main():
+        async with AsyncClient(cluster.address) as client:
+            calls = [client.send(one) for one in (requests.held("held"), requests.quick("a"))]
+            held, refused = map(asyncio.create_task, calls)
+            reply = await asyncio.wait_for(refused, PATIENCE_S)
+            requests.release("held")
+            return (await held).status, reply.status
+
+    assert asyncio.run(main()) == (200, 429)
 
 
 def test_a_call_with_a_timeout_does_not_wait_behind_gathered_ones(tmp_path):
