@@ -9,7 +9,7 @@ This module does no I/O, and ``dask_manager.py`` carries out its decisions.
 from dataclasses import dataclass, field
 from typing import Any
 
-from balancer.executor.on_dask.annotations import Annotations
+from balancer.executor.on_dask.annotations import NO_ANNOTATIONS, Annotations
 
 NOWHERE = frozenset({"a-fit-machine"})
 """A name that no machine has. A call that is restricted to it waits, and Dask's autoscaling sees
@@ -26,14 +26,18 @@ class Placement:
     """The machines that cannot start workers."""
     suspects: set[str] = field(default_factory=set)
     """The machines whose latest call has crashed or timed out."""
-    has_run_call: bool = False
-    """True once a call has returned or raised, which shows that the program's workers can start."""
+    proven: set[str] = field(default_factory=set)
+    """The needs of the calls that have returned or raised. So workers can start on some machine
+    that meets them."""
+
+    def record_run(self, annotations: Annotations) -> None:
+        self.proven |= {_needs(annotations), _needs(NO_ANNOTATIONS)}
 
     def choose(self, annotations: Annotations, avoided: str = "") -> frozenset[str]:
         """Return the machines to which a call is restricted. For a last retry, ``avoided`` is the
         machine of the earlier attempts. It is chosen only if no other takes calls now. The result
         is empty if there is no machine to avoid, or if none satisfies the annotations. If only
-        unfit ones do, it is NOWHERE, or empty before any call has run."""
+        unfit ones do, it is NOWHERE, or empty before a call with these needs has run."""
         if not avoided and self.unfit.isdisjoint(self.present):
             return frozenset()
         present = self.present
@@ -42,7 +46,11 @@ class Placement:
         if avoided:
             others = (fit - {avoided}) & {one for one in fit if present[one]["status"] == "running"}
             return others - self.suspects or others or self.choose(annotations)
-        return NOWHERE if allowed and not fit and self.has_run_call else fit
+        return NOWHERE if allowed and not fit and _needs(annotations) in self.proven else fit
+
+
+def _needs(annotations: Annotations) -> str:
+    return repr([annotations.values.get(kind) for kind in ("resources", "workers")])
 
 
 def _satisfies(address: str, machine: dict[str, Any], annotations: dict[str, Any]) -> bool:

@@ -54,4 +54,11 @@ def test_a_last_retry_is_never_restricted_to_a_paused_machine(unfit, chosen):
 @pytest.mark.parametrize(("gpus", "chosen"), [(1, {B}), (2, NOWHERE), (3, set())])
 def test_once_a_call_has_run_a_call_for_which_all_machines_are_unfit_waits(gpus, chosen):
     annotations = Annotations(pickle.dumps({"resources": {"GPU": gpus}}))
-    assert Placement(PRESENT, unfit={A}, has_run_call=True).choose(annotations) == chosen
+    (placement := Placement(PRESENT, unfit={A})).record_run(annotations)
+    assert placement.choose(annotations) == chosen
+
+
+def test_a_call_with_other_needs_than_those_that_have_run_does_not_wait():
+    small, large = (Annotations(pickle.dumps({"resources": {"GPU": gpus}})) for gpus in (1, 2))
+    (placement := Placement(PRESENT, unfit={A})).record_run(small)
+    assert placement.choose(large) == set()
