@@ -124,7 +124,7 @@ def test_a_request_without_a_pool_is_refused_at_once():
     assert (
         story.actions[0].detail
         == "the request names no route; the pools serve the routes img/*, text: name one with "
-        "function(NAME), --route, or route in a header frame"
+        "route= or call.NAME(), with --route, or in a header frame"
     )
 
 
