@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+from functools import partial
 
 import httpx
 import psutil
@@ -11,7 +12,7 @@ import pytest
 from balancer import Cluster
 from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.ports import free_port
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, wait_until
 
 ECHO = "workers.demo:echo"
 LOOPBACK = r"http://127\.0\.0\.1:[1-9]\d*"
@@ -44,8 +45,10 @@ def test_status_tells_both_free_ports(tmp_path):
         text = command_here("status", "--name", cluster.name).stdout
         url, dashboard = re.search(f"  ({LOOPBACK})  dashboard ({LOOPBACK}/)\n", text).groups()
         assert echoed(url) == "hi"
-        seen = httpx.get(f"{dashboard}status.json", trust_env=False, timeout=PATIENCE_S).json()
-        assert seen["cluster"]["dashboard"] == dashboard
+        ask = partial(httpx.get, f"{dashboard}status.json", trust_env=False, timeout=PATIENCE_S)
+        # A dashboard that has just started may not have heard from the cluster yet.
+        seen = wait_until(lambda: ask().json().get("cluster"), what="the dashboard's status")
+        assert seen["dashboard"] == dashboard
 
 
 def test_a_bare_port_is_that_port_on_loopback():
