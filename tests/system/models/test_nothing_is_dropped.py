@@ -5,7 +5,6 @@ import subprocess
 import pytest
 
 from balancer import Client, Cluster, HandlerError
-from balancer.worker.handler import collecting
 from tests.support.cluster import LaunchedCluster, run_cluster_command
 
 COMPLETE, ROWS = "tests.system.models.handlers:complete", "tests.system.models.rows:Rows"
@@ -30,12 +29,14 @@ def test_a_generator_gives_what_it_returns_before_a_chunk_and_reports_a_later_va
     assert cluster.log().count("that value is dropped") == 1
 
 
-def test_a_call_reports_a_dropped_value_too(capsys):
-    def late(request):
-        yield 1
-        return 2
+def late(request):
+    yield 1
+    return 2
 
-    assert collecting(late)(None) == [1]
+
+def test_a_call_reports_a_dropped_value_too(capsys):
+    with Cluster(f"{__name__}:late", workers=0) as cluster:
+        assert cluster.call(0) == [1]
     assert "that value is dropped" in capsys.readouterr().err
 
 

@@ -39,9 +39,8 @@ def test_a_class_is_set_up_once_serves_the_routes_of_its_methods_and_is_closed()
     assert stock == []
 
 
-def test_a_function_that_yields_gives_a_list_or_a_stream() -> None:
+def test_a_function_that_yields_gives_a_stream() -> None:
     handler = load(f"{__name__}:count_to")
-    assert handler.handle(3, about) == [0, 1, 2]
     assert handler.take_chunk(handler.begin_stream(3)) == 0
 
 
