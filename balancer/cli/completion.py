@@ -9,7 +9,7 @@ from balancer.cli import arguments, cluster_commands
 from balancer.cli.bench import arguments as bench_arguments
 from balancer.cli.help_texts import COMMANDS
 from balancer.cli.top import command as top_command
-from balancer.client.command_line import call_parser
+from balancer.client.command_line.arguments import call_parser
 from balancer.control.queries import running_names
 from balancer.text.run_and_install_commands import PROGRAM
 from balancer.worker.arguments import worker_parser

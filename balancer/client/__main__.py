@@ -3,7 +3,7 @@
 import sys
 
 try:
-    from balancer.client.command_line import main
+    from balancer.client.command_line.main import main
 except ModuleNotFoundError as error:
     from balancer.text.run_and_install_commands import how_to_get_dependencies
 

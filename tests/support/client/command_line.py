@@ -7,7 +7,7 @@ import tempfile
 
 import pytest
 
-from balancer.client.command_line import main
+from balancer.client.command_line.main import main
 from balancer.core.vocabulary import Reason
 from tests.support.fakes.fake_balancer import Answer, Asked, echo, refused
 

@@ -32,7 +32,7 @@ def test_ctrl_c_ends_a_waiting_request_quietly() -> None:
 
 CTRL_C_DURING_A_MESSAGE = """
 import io, signal, sys, threading, time
-from balancer.client import command_line
+from balancer.client.command_line import main, waiting_message
 
 class InterruptedFile(io.FileIO):
     def write(self, data):
@@ -41,8 +41,8 @@ class InterruptedFile(io.FileIO):
         return super().write(data)
 
 sys.stderr = io.TextIOWrapper(io.BufferedWriter(InterruptedFile(2, "w")), line_buffering=True)
-command_line.SLOW_S = 0.1
-sys.exit(command_line.main())
+waiting_message.SLOW_S = 0.1
+sys.exit(main.main())
 """
 
 

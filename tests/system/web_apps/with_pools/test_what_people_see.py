@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 from balancer.cli.top import header
 from balancer.cli.top.state_and_keystrokes import Model
-from balancer.client.command_line import _other_addresses
+from balancer.client.command_line.addresses import other_addresses
 from balancer.control import queries
 from balancer.control.status_text import render
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, run_cluster_command
@@ -75,8 +75,8 @@ def test_figures_errors_and_the_address_are_those_of_the_service(tmp_path, monke
             assert process.stderr.readline() == f"No cluster answers yet: {fix}\n"
         monkeypatch.delenv("CLUSTER_NAME", raising=False)
         monkeypatch.setattr(queries, "running_names", lambda: [cluster.name])
-        assert list(_other_addresses(["ipc://nobody"])) == [fix]
-        assert list(_other_addresses([cluster.address])) == []
+        assert list(other_addresses(["ipc://nobody"])) == [fix]
+        assert list(other_addresses([cluster.address])) == []
 
 
 def test_the_log_tells_what_a_dead_balancer_and_a_stop_have_cut_off(tmp_path):

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from balancer.client import AsyncClient, Client, command_line
+from balancer.client import AsyncClient, Client
+from balancer.client.command_line.waiting_message import waiting_text
 from tests.support.fakes.fake_balancer import balancing, held
 from tests.support.ports import free_address, free_port
 from tests.support.waiting import NEVER_S, wait_until
@@ -44,7 +45,7 @@ def test_the_command_says_that_no_cluster_answers_only_until_one_address_does():
     port = free_port()
     addresses = [free_address(), f"tcp://127.0.0.1:{port}"]
     with Client(addresses, timeout=NEVER_S) as client:
-        assert "No cluster" in command_line._waiting_message(client, addresses)
+        assert "No cluster" in waiting_text(client, addresses)
         with balancing(port=port):
             client.call(1)
-            assert "No cluster" not in (command_line._waiting_message(client, addresses) or "")
+            assert "No cluster" not in (waiting_text(client, addresses) or "")

@@ -1,0 +1,1 @@
+"""The command ``call``: its arguments, its input, and how it prints replies."""
