@@ -21,6 +21,8 @@ MAX_BODY = "max_body"
 TRY_TIMEOUT = "try_timeout"
 """In any error, either word means that a limit on size or time was exceeded. A ``map`` with
 ``chunksize`` then advises a lower ``chunksize``."""
+RESULT_TOO_LARGE = rf"result of \d+ (bytes|chunks) is above {MAX_BODY} "
+"""An error that begins with this pattern quotes no exception, so the HTTP gateway shows it."""
 NOT_FOR_BATCH = "chunksize is not for a handler with batch(): leave it out, and raise window"
 NOT_FOR_GENERATORS = "chunksize is not for a handler that yields: leave it out, or use stream"
 """If either message is the whole error, the worker has refused a request of ``map(chunksize=…)``

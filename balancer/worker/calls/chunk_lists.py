@@ -54,9 +54,9 @@ class ChunkList:
 
     def _refusal(self) -> list[bytes]:
         problem = (
-            f"the list of the handler's chunks is above {MAX_BODY} ({self._max_body_bytes} bytes) "
-            f"at chunk {len(self)}; read the result as a stream: with stream() in Python, or with "
-            "the header Accept: application/x-ndjson over HTTP"
+            f"result of {len(self)} chunks is above {MAX_BODY} ({self._max_body_bytes} bytes), so "
+            "the handler was stopped; read it as a stream: with stream() in Python, or over HTTP "
+            "with the header Accept: application/x-ndjson over HTTP"
         )
         log_failure(self._task, problem)
         return worker_messages.encode_error(500, problem)
