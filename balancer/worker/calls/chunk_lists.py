@@ -56,7 +56,7 @@ class ChunkList:
         problem = (
             f"result of {len(self)} chunks is above {MAX_BODY} ({self._max_body_bytes} bytes), so "
             "the handler was stopped; read it as a stream: with stream() in Python, or over HTTP "
-            "with the header Accept: application/x-ndjson over HTTP"
+            "with the header Accept: application/x-ndjson"
         )
         log_failure(self._task, problem)
         return worker_messages.encode_error(500, problem)
