@@ -11,7 +11,8 @@ import pytest
 
 MODULES = (
     *("hypothesis", "psutil", "pyte"),
-    *("numpy", "rich", "pydantic", "starlette", "uvicorn", "httptools", "prometheus_client"),
+    *("numpy", "rich", "pydantic"),
+    *("starlette", "uvicorn", "httptools", "msgspec", "prometheus_client"),
 )
 """The modules of the extra ``test`` that tests import."""
 INSTALL = "pip install -e '.[test]'"

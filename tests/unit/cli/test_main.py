@@ -67,6 +67,7 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
     ("arguments", "module", "extra"),
     [
         (["--http", "127.0.0.1:8000"], "uvicorn", "web"),
+        (["--http", "127.0.0.1:8000"], "msgspec", "web"),
         (["--app", "main:app"], "httptools", "web"),
         (["--dashboard", "127.0.0.1:8080"], "starlette", "web"),
         (["--on", "dask://127.0.0.1:8786"], "distributed", "dask"),
