@@ -1,6 +1,7 @@
 """A reply of the cluster, or an error of the gateway, becomes an HTTP response."""
 
 import json
+import math
 
 import pytest
 from hypothesis import given, settings
@@ -51,8 +52,40 @@ def test_a_refusal_says_that_the_request_has_not_run():
     assert (response.status, json.loads(response.body)) == (400, fields)
 
 
+@pytest.mark.parametrize("number", [math.nan, math.inf, -math.inf])
+@pytest.mark.parametrize(
+    "around",
+    [
+        lambda number: number,
+        lambda number: [None, [[1.0, number]]],
+        lambda number: {"null": "{", "rows": [{"a": None}, {"a": {7: number}}]},
+        lambda number: [(1, number)],
+        lambda number: [[], [{"a": 1}, {number: 1}]],
+        lambda number: {None: number},
+        lambda number: ["\ud800", number],
+    ],
+)
+def test_nan_and_the_infinities_are_refused_wherever_they_are(around, number):
+    with pytest.raises(ValueError, match="Out of range"):
+        encode_json(around(number))
+
+
+@pytest.mark.parametrize("key", [b"a", (1, 2)])
+def test_a_key_that_json_cannot_hold_is_refused(key):
+    with pytest.raises(TypeError, match="keys must be"):
+        encode_json({"a": [{"b": 1}, {"b": {key: 1}}]})
+
+
+@pytest.mark.parametrize(
+    ("key", "text"),
+    [(None, "null"), (True, "true"), (7, "7"), (1e-5, "1e-05"), ("\ud800", "\ud800")],
+)
+def test_a_key_becomes_a_string(key, text):
+    assert json.loads(encode_json([{"a": {key: b"a"}}])) == [{"a": {text: "YQ=="}}]
+
+
 @pytest.mark.slow
 @quick
 @given(values)
 def test_json(value):
-    assert encode_json(value) == json.dumps(value, ensure_ascii=False).encode()
+    assert repr(json.loads(encode_json(value))) == repr(json.loads(json.dumps(value)))
