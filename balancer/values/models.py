@@ -57,12 +57,18 @@ def write_model(model: Any, writer: Output) -> tuple[Any, ...]:
     cls: Any = type(model)
     has_own_dump, is_open, classes = _traits_of(cls)
     if not writer.is_request:
-        return (_dump(model, writer) if is_open else encoded(cls.model_dump, model),)
+        return (_dump(model, writer) if is_open else encoded(_usual_dump, model),)
     unset = [*cls.__pydantic_fields__.keys() - model.__pydantic_fields_set__]
     own = own_values(model, writer)
     # A dump leaves out the fields that a subclass adds to the declared class of a field.
     has_own_dump = has_own_dump or any(map(type.__subclasses__, classes))
     return (_dump(model, writer), unset, own) if has_own_dump else (own, unset)
+
+
+def _usual_dump(model: Any) -> Any:
+    """Return the dump of a model that does not change it. ``model_dump`` takes half as long again,
+    to pass on its many options."""
+    return model.__pydantic_serializer__.to_python(model, by_alias=False)
 
 
 def own_values(value: Any, writer: Output) -> dict[str, Any]:
