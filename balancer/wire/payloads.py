@@ -24,7 +24,8 @@ ARGUMENTS = 2
 CALL = 4
 """The value is an *exact call*: the positional arguments, followed by a map of the keywords."""
 CHUNK = 8
-"""The value is a list of several inputs of a client's ``map``. With CALL, each is an exact call."""
+"""The value is a list of several inputs of a client's ``map``. With CALL, each is an exact call.
+In a stream, the payload is a bundle (``bundles.py``)."""
 
 OFFER = {"tags": True, "chunks": True, "calls": True}
 """The fields with which a balancer or a worker announces that it reads marked payloads."""

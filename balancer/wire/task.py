@@ -58,3 +58,6 @@ class Task(NamedTuple):
     is_flattened: bool = False
     """True if the balancer has converted the payload to its plain form. A Python worker refuses
     such a request, because it would miss the types."""
+    bundle_bytes: int = 0
+    """With the step "next": the size limit for a message with several chunks (``bundles.py``). It
+    is 0 if the client takes only one chunk at a time."""

@@ -155,6 +155,10 @@ class Lane(TempDirOwner):
     def _current(self) -> Current:
         return owned_by(self, current_for(self.task, self.began_at))
 
+    def begin_step(self) -> None:
+        """Restart the time that ``current()`` reports, for the next step of a generator."""
+        self.began_at = monotonic()
+
     def leave_loop(self) -> None:
         """Note that the request runs in a thread from now on, so that ``in_loop`` must pass calls
         to the event loop."""

@@ -43,6 +43,7 @@ def tasks(expires_at):
         asks_description=st.just(False),
         move_on_s=st.none(),
         is_flattened=st.just(False),
+        bundle_bytes=st.just(0),
         wants_time=st.just(False),
         stream=st.none(),
         route=st.none() | NAMES,

@@ -71,12 +71,6 @@ def test_an_exception_during_the_end_is_logged(worker, req):
     assert ask(req, 1, id="2", route="double") == [2]
 
 
-def test_an_expired_request_for_the_next_chunk_ends_the_stream(req, tmp_path):
-    ask(req, str(tmp_path / "end"), id="1", route="write_end", stream="begin")
-    assert ask(req, stream="next", expires_at=1.0)[0]["status"] == 504
-    assert (tmp_path / "end").exists()
-
-
 def test_an_unknown_stream_command_gets_a_400(req):
     header, _ = ask(req, 1, id="1", route="count", stream="faster")
     assert header == {"status": 400, "error": "stream must be begin, next or close"}

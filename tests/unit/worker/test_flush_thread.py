@@ -3,7 +3,7 @@
 import threading
 from queue import SimpleQueue
 
-from balancer.worker.app import flush_thread
+from balancer.worker.streaming import flush_thread
 from tests.support.waiting import PATIENCE_S
 
 

@@ -1,7 +1,7 @@
-"""A thread that sends what a web application has written, while the application keeps the main
-thread busy."""
+"""A thread that sends what user code has written or yielded, while that code keeps its own thread
+busy."""
 
-# Use ``_thread``, not ``threading``: the application may have gevent patch ``threading``, whose
+# Use ``_thread``, not ``threading``: user code may have gevent patch ``threading``, whose
 # threads then become greenlets.
 from _thread import allocate_lock, start_new_thread
 from collections.abc import Callable

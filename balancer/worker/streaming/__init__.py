@@ -1,0 +1,1 @@
+"""Send a result while it is being produced, for generators and web applications alike."""
