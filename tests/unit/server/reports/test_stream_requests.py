@@ -5,10 +5,20 @@ from typing import Any
 import pytest
 
 from balancer.config.cluster import Config
-from balancer.core.actions import Action
+from balancer.core.actions import Action, Answer, Continue, Forward
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import ChunkAsked, Event
+from balancer.core.events import ChunkAsked, Event, RequestArrived, StreamKept
+from balancer.core.vocabulary import (
+    CHUNK_STATUS,
+    ClientId,
+    Outcome,
+    RequestId,
+    WorkerId,
+    WorkerReply,
+)
+from balancer.server.reports.advice import UnreadStreams
 from balancer.server.reports.monitoring import Monitoring
+from balancer.server.reports.stream_requests import StreamRequests
 from tests.faults.simulation.worlds.streaming import play_streaming
 
 
@@ -55,3 +65,18 @@ def test_every_stream_is_counted_and_logged_once():
     for seed in range(25):
         assert play_streaming(seed, Monitored).error is None, seed
     assert Monitored.chunks > 25
+
+
+def test_a_stream_whose_client_sends_keep_is_not_reported_as_unread() -> None:
+    worker, client = WorkerId("w", 1), ClientId(1)
+    streams = StreamRequests(lambda worker: worker)
+    unread = UnreadStreams(streams.by_worker, str)
+    chunk = WorkerReply(Outcome.ANSWER, CHUNK_STATUS, b"\1")
+    first, second = (Answer(RequestId(number), worker, chunk, 1, ()) for number in (1, 2))
+    asked = ChunkAsked(RequestArrived(second.request, client, 1), "s")
+    streams.join(0.0, None, [first])
+    streams.join(0.0, asked, [Continue(Forward(worker, second.request, 1, 1.0, 1.0)), second])
+    assert not unread.check()
+    streams.join(0.0, StreamKept(client, "s"), [])
+    assert not unread.check()
+    assert "not being read" in unread.check()[0].text
