@@ -36,7 +36,11 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 
 def wait_until_idle(cluster: Cluster) -> None:
-    wait_until(lambda: cluster.status()["workers"][0]["running"] == 0)
+    def is_idle() -> bool:
+        [worker] = cluster.status()["workers"]
+        return worker["state"] == "idle" and not worker["running"]
+
+    wait_until(is_idle)
 
 
 @each_form
@@ -77,8 +81,7 @@ def test_a_slow_generator_is_closed_at_its_next_yield(cluster, form, tmp_path):
         chunks = client.stream(str(steps), route=f"slow{form}")
         next(chunks), next(chunks)
         chunks.close()
-        with pytest.raises(Exception, match="404"):  # its answer follows the order to close
-            client.call(None, route="unknown")
+        assert client.send(None, route="unknown").status == 404  # so the balancer has read "close"
         steps.touch()
         wait_until_idle(cluster)
     assert steps.read_text() == "."
