@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
-STEP_S = 0.5
+STEP_S = 1.0
 
 
 def _counted(path: str, size_bytes: int) -> Iterator[bytes]:

@@ -74,6 +74,7 @@ def test_a_stalled_reader_stops_the_generator_at_the_limit(cluster, form, size_b
     wait_until_idle(cluster)
 
 
+@pytest.mark.short_limit  # the balancer must answer within STEP_S
 @each_form
 def test_a_slow_generator_is_closed_at_its_next_yield(cluster, form, tmp_path):
     steps = tmp_path / "steps"
