@@ -108,3 +108,13 @@ def test_a_worker_is_told_its_limit_for_the_end_of_a_stream() -> None:
     story.at(1000.0, begins(1), chunk("a"))
     story.at(1050.0, closes())
     assert story.actions == [CloseStream(worker_id("a"), 10.0)]
+
+
+@pytest.mark.parametrize(("own_s", "closing_s"), [(25.0, 25.0), (2.0, 10.0)])
+def test_a_stream_that_is_closed_during_a_step_keeps_its_longer_limit(own_s, closing_s) -> None:
+    story = Story("a")
+    story.at(1000.0, begins(1, try_timeout_s=own_s), chunk("a"))
+    story.at(1001.0, closes())
+    assert story.actions == [CloseStream(worker_id("a"), closing_s)]
+    assert story.at(1000.9 + closing_s) == []
+    assert "kill a" in " ".join(story.at(1001.1 + closing_s))
