@@ -14,6 +14,7 @@ requests to the cluster's *balancer*, which passes each request to a worker.
 - ``task`` marks functions that clients call by their names.
 - ``register_type`` lets objects of your own class be sent.
 - ``Executor`` is a process pool, whose calls may fail with ``WorkerDied`` or ``CallTimedOut``.
+- ``Journal`` reads the file in which a ``map`` has kept its results, or raises ``JournalError``.
 """
 
 from importlib import import_module
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from balancer.errors.handler import BadRequest, Decline, Retry
     from balancer.executor.errors import CallTimedOut, WorkerDied
     from balancer.executor.executor import Executor
+    from balancer.maps.journal import Journal, JournalError
     from balancer.values.registry import register_type
     from balancer.wire.reply import Reply, Try
     from balancer.worker.current_request import Current, current, replace_worker
@@ -62,6 +64,8 @@ __all__ = [
     "Duplicate",
     "Executor",
     "HandlerError",
+    "Journal",
+    "JournalError",
     "KeyRefused",
     "NoRoute",
     "Overloaded",
@@ -85,6 +89,7 @@ _MODULES = {
     "errors.handler": ("BadRequest", "Decline", "Retry"),
     "executor.errors": ("CallTimedOut", "WorkerDied"),
     "executor.executor": ("Executor",),
+    "maps.journal": ("Journal", "JournalError"),
     "values.registry": ("register_type",),
     "wire.reply": ("Reply", "Try"),
     "worker.current_request": ("Current", "current", "replace_worker"),

@@ -8,6 +8,7 @@ from typing import Any
 from balancer.cli import arguments, cluster_commands
 from balancer.cli.bench import arguments as bench_arguments
 from balancer.cli.help_texts import COMMANDS
+from balancer.cli.map_command import map_parser
 from balancer.cli.top import command as top_command
 from balancer.client.command_line.arguments import call_parser
 from balancer.control.queries import running_names
@@ -49,6 +50,8 @@ def _parser_of(command: str) -> argparse.ArgumentParser:
             return arguments.cluster_parser(command)
         case "call":
             return call_parser(os.environ, PROGRAM)
+        case "map":
+            return map_parser()
         case "worker":
             return worker_parser()
         case "key":

@@ -1,4 +1,4 @@
-"""Submit the calls of ``Executor.map``, and yield their results.
+"""Submit the calls of a ``map`` that has a future for each, and yield their results.
 
 The iterators keep no result alive after they have yielded it. When one is closed or raises an
 exception, it cancels the calls that have not begun.
@@ -12,22 +12,27 @@ from functools import partial
 from itertools import islice
 from operator import methodcaller
 from time import monotonic
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from balancer.executor.manager import Manager
+from typing import Any, Protocol
 
 Arguments = tuple[Any, ...]
 Submit = Callable[..., Future[Any]]
+"""A function that starts a call. It takes the arguments of one item, or a chunk of items."""
+
+
+class Manager(Protocol):
+    """What a map needs of an Executor's manager."""
+
+    failure: BaseException | None
+
+    def give_up_waiting(self, futures: Iterable[Any]) -> None: ...
 
 
 class MapResults:
-    """One ``map``. Each public method submits the first calls at once, and returns an iterator that
-    submits a further call for each result."""
+    """One ``map``. It submits the first calls at once, and a further call for each result."""
 
     def __init__(
         self,
-        manager: "Manager",
+        manager: Manager | None,
         timeout_s: float | None,
         calls_ahead: int | None,
         returns_exceptions: bool,
@@ -44,28 +49,26 @@ class MapResults:
         is_limited = timeout_s is not None and timeout_s <= threading.TIMEOUT_MAX
         self._ends_at = monotonic() + (timeout_s or 0.0) if is_limited else None
 
-    def in_order(self, submit: Submit, function: Any, items: Iterator[Arguments]) -> Iterator[Any]:
-        """Return the results in the order of the items."""
-        calls = (submit(function, *args) for args in items)
+    def of(
+        self, submit: Submit, items: Iterator[Arguments], chunksize: int, ordered: bool
+    ) -> Iterator[Any]:
+        """Return the results in the order of the items if ``ordered`` is set. Otherwise return
+        pairs of item and result, in the order in which the calls end."""
+        if chunksize == 1:
+            return (self._in_order if ordered else self._as_completed)(submit, items)
+        chunks = ((chunk,) for chunk in iter(lambda: tuple(islice(items, chunksize)), ()))
+        if ordered:
+            return _flattened(self._in_order(submit, chunks))
+        return _flattened(map(_pairs_of_chunk, self._as_completed(submit, chunks)))
+
+    def _in_order(self, submit: Submit, items: Iterator[Arguments]) -> Iterator[Any]:
+        calls = (submit(*args) for args in items)
         return self._results(deque(islice(calls, self._calls_ahead)), calls)
 
-    def as_completed(
-        self, submit: Submit, function: Any, items: Iterator[Arguments]
-    ) -> Iterator[tuple[Any, Any]]:
-        """Return pairs of item and result, in the order in which the calls end."""
+    def _as_completed(self, submit: Submit, items: Iterator[Arguments]) -> Iterator[Any]:
         ended = _EndedCalls()
-        calls = ((ended.watch(submit(function, *args)), _as_given(args)) for args in items)
+        calls = ((ended.watch(submit(*args)), as_given(args)) for args in items)
         return self._pairs(dict(islice(calls, self._calls_ahead)), calls, ended)
-
-    def of_chunks(
-        self, submit: Submit, function: Any, items: Iterator[Arguments], size: int, ordered: bool
-    ) -> Iterator[Any]:
-        """Like ``in_order`` if ``ordered`` is set, else like ``as_completed``, but put ``size``
-        items into each call. ``function`` takes such a chunk."""
-        chunks = ((chunk,) for chunk in iter(lambda: tuple(islice(items, size)), ()))
-        if ordered:
-            return _flattened(self.in_order(submit, function, chunks))
-        return _flattened(map(_pairs_of_chunk, self.as_completed(submit, function, chunks)))
 
     def _results(
         self, submitted: deque[Future[Any]], further: Iterator[Future[Any]]
@@ -85,7 +88,7 @@ class MapResults:
         try:
             submitted[0].exception(self._left_s())
         except TimeoutError:
-            self._manager.give_up_waiting(submitted)
+            self._give_up(submitted)
             raise
 
     def _pairs(
@@ -97,7 +100,7 @@ class MapResults:
         try:
             while submitted:
                 if not ended.wait(self._left_s()):
-                    self._manager.give_up_waiting(submitted)
+                    self._give_up(submitted)
                     raise TimeoutError
                 self._outcome(ended.futures[0])  # if this raises, submit no further call
                 submitted.update(islice(further, 1))
@@ -107,6 +110,11 @@ class MapResults:
                 future.cancel()
             submitted.clear()
             ended.futures.clear()
+
+    def _give_up(self, submitted: Iterable[Future[Any]]) -> None:
+        assert self._manager is not None
+        # The future of a map with a journal or a progress bar stands for the Executor's future.
+        self._manager.give_up_waiting(getattr(one, "call", None) or one for one in submitted)
 
     def _left_s(self) -> float | None:
         return None if self._ends_at is None else self._ends_at - monotonic()
@@ -138,12 +146,13 @@ class _EndedCalls:
             self._condition.notify()
 
 
-def _result_or_exception(manager: "Manager", future: Future[Any]) -> Any:
+def _result_or_exception(manager: Manager | None, future: Future[Any]) -> Any:
     """Return the result of a call, or its exception. A KeyboardInterrupt, or the error of an
     Executor that can run no more calls, is raised instead, because it is not the fault of one item.
     """
     error = future.exception()
-    if error is None or isinstance(error, KeyboardInterrupt) or error is manager.failure:
+    is_fatal = manager is not None and error is manager.failure
+    if error is None or is_fatal or isinstance(error, KeyboardInterrupt):
         try:
             return future.result()
         finally:
@@ -157,7 +166,7 @@ def _result_or_exception(manager: "Manager", future: Future[Any]) -> Any:
     return wrapped
 
 
-def _as_given(args: Arguments) -> Any:
+def as_given(args: Arguments) -> Any:
     """Return the item of a call: its only argument, or the tuple of several."""
     return args[0] if len(args) == 1 else args
 
@@ -168,7 +177,7 @@ def run_chunk(function: Callable[..., Any], chunk: Iterable[Arguments]) -> list[
 
 def _pairs_of_chunk(pair: tuple[Iterable[Arguments], list[Any]]) -> list[tuple[Any, Any]]:
     chunk, results = pair
-    return list(zip(map(_as_given, chunk), results, strict=True))
+    return list(zip(map(as_given, chunk), results, strict=True))
 
 
 def _flattened(chunks: Iterator[list[Any]]) -> Iterator[Any]:

@@ -1,0 +1,175 @@
+"""The command ``map``: run a function for many inputs in an ``Executor``."""
+
+import argparse
+import os
+import sys
+from collections import defaultdict, deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, TextIO
+
+from balancer.cli.arguments import (
+    BAD_CONFIGURATION,
+    FAILED,
+    INTERRUPTED,
+    OK,
+    command_parser,
+    fail,
+)
+from balancer.client.command_line.input_lines import input_lines
+from balancer.client.command_line.value_text import accept_any_text, json_text
+from balancer.config.config_error_and_checks import ConfigError
+from balancer.executor.executor import Executor
+from balancer.maps.journal import JournalError
+from balancer.maps.progress import tqdm_class
+from balancer.text.number_format import plural
+from balancer.text.printable_text import printable_line, short_message
+from balancer.text.text_files import check_line
+from balancer.text.units import parse_duration_s, parse_size_bytes
+from balancer.worker.loading.handler_import import UnknownHandler, import_object
+
+CALLS_AHEAD = 10_000
+
+
+def map_parser() -> argparse.ArgumentParser:
+    return command_parser("map", _add_options)
+
+
+def _add_options(parser: argparse.ArgumentParser) -> None:
+    add = partial(parser.add_argument, default=None)
+    add("handler", metavar="FUNCTION", help="module:function, which gets each input as a string")
+    add("inputs", metavar="INPUT", nargs="*", default=[], help="(default: the lines of stdin)")
+    add("--journal", metavar="FILE", help="store the results here, and reuse those that it has")
+    add("-w", "--workers", metavar="N", type=int, help="how many processes (default: one per CPU)")
+    add("--timeout", metavar="DURATION", type=_read(parse_duration_s), help="limit for each call")
+    add("--memory-limit", metavar="SIZE", type=_read(parse_size_bytes), help="limit per worker")
+    add("--retries", metavar="N", type=int, default=0, help="further runs after a crash or a hang")
+
+
+def _read(parse: Callable[[str], float]) -> Callable[[str], float]:
+    def read(text: str) -> float:
+        try:
+            return parse(text)
+        except ValueError as error:
+            raise argparse.ArgumentTypeError(str(error)) from None
+
+    return read
+
+
+def run_map(argv: Sequence[str]) -> int:
+    """Run the batch that ``argv`` describes, and return the exit code."""
+    flags = map_parser().parse_intermixed_args(argv)
+    accept_any_text()
+    report = _Report(_take_stdout())
+    function = _import(flags.handler)
+    try:
+        inputs = flags.inputs or _read_inputs()
+        executor = Executor(
+            flags.workers,
+            timeout=flags.timeout,
+            memory_limit=flags.memory_limit,
+            retries=flags.retries,
+        )
+    except ValueError as error:
+        raise ConfigError(str(error).replace("max_workers", "--workers")) from None
+    report.expect(inputs)
+    try:
+        with executor:
+            for text, result in executor.map(
+                function,
+                inputs,
+                journal=flags.journal,
+                progress=_can_show_bar(),
+                return_exceptions=True,
+                ordered=False,
+                buffersize=CALLS_AHEAD,
+            ):
+                report.add(text, result)
+    except JournalError as error:
+        return fail(str(error), FAILED if report.ended else BAD_CONFIGURATION)
+    except KeyboardInterrupt:
+        report.finish()
+        advice = "to go on, run the same command again"
+        if flags.journal is None:
+            advice = "to be able to go on after an interruption, add --journal FILE"
+        done = f"{report.ended} of {plural(len(inputs), 'input')}"
+        print(f"interrupted after {done}; {advice}", file=sys.stderr)
+        return INTERRUPTED
+    return report.finish()
+
+
+def _take_stdout() -> TextIO:
+    """Return the standard output, and send all that the user's code prints to stderr instead."""
+    output = open(os.dup(1), "w", encoding=sys.stdout.encoding, errors="backslashreplace")  # noqa: SIM115
+    os.dup2(2, 1)
+    return output
+
+
+def _import(spec: str) -> Any:
+    sys.path.insert(0, os.getcwd())
+    try:
+        function = import_object(spec)
+    except UnknownHandler as error:
+        raise ConfigError(str(error)) from None
+    if not callable(function):
+        raise ConfigError(f"{spec} is no function")
+    return function
+
+
+def _read_inputs() -> list[str]:
+    if sys.stdin.isatty():
+        raise ConfigError("map needs inputs: write them after the function, or use < FILE")
+    lines = [*input_lines(lambda: False)]
+    for number, line in lines:
+        check_line(line, number)
+    return [line for _, line in lines]
+
+
+def _can_show_bar() -> bool:
+    try:
+        return sys.stderr.isatty() and bool(tqdm_class())
+    except ImportError as error:
+        print(error, file=sys.stderr)
+        return False
+
+
+class _Report:
+    """Prints a JSON line for each input, in the order of the inputs, and lists the failures."""
+
+    def __init__(self, output: TextIO) -> None:
+        self._output = output
+        self.ended = 0
+        self._unprinted: deque[str] = deque()
+        self._lines: dict[str, deque[str]] = defaultdict(deque)
+        """The lines that wait for an earlier input, by their input."""
+        self._failures: list[str] = []
+
+    def expect(self, inputs: Sequence[str]) -> None:
+        self._unprinted.extend(inputs)
+
+    def add(self, text: str, result: Any) -> None:
+        self.ended += 1
+        outcome = {"result": result}
+        if isinstance(result, Exception):
+            outcome = {"error": f"{type(result).__name__}: {result}"}
+            self._failures.append(f"{text}: {outcome['error'].splitlines()[0]}")
+        self._lines[text].append(json_text({"input": text, **outcome}))
+        while self._unprinted and self._unprinted[0] in self._lines:
+            self._print_first()
+
+    def finish(self) -> int:
+        """Print the lines that still wait, and the failures. Return the exit code."""
+        while self._unprinted:
+            self._print_first()
+        if self._failures:
+            print(f"{len(self._failures)} of {self.ended} failed:", file=sys.stderr)
+        for failure in self._failures:
+            print(f"  {short_message(printable_line(failure))}", file=sys.stderr)
+        return FAILED if self._failures else OK
+
+    def _print_first(self) -> None:
+        text = self._unprinted.popleft()
+        if lines := self._lines.get(text):
+            print(lines.popleft(), file=self._output, flush=True)
+            if not lines:
+                del self._lines[text]
