@@ -10,6 +10,7 @@ import sys
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
+from pathlib import PosixPath, PurePosixPath
 from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any
 
@@ -17,6 +18,7 @@ from balancer.process.running_program import place_of
 
 PROTOCOL = 5
 _PLAIN = frozenset({str, bytes, int, float, bool, type(None), tuple, list, dict})
+_BEHAVIOUR = attrgetter("co_code", "co_consts", "co_names", "co_varnames", "co_flags")
 
 
 def digest_of(value: Any) -> bytes:
@@ -48,7 +50,9 @@ class _ValuePickler(pickle.Pickler):
         if kind is FunctionType:
             return name_of(value) if _is_importable(value) else digest_of(_definition_of(value))
         if kind is CodeType:
-            return digest_of((value.co_code, value.co_consts, value.co_names))
+            return digest_of(_BEHAVIOUR(value))
+        if kind in (PosixPath, PurePosixPath):  # their pickle depends on how they were joined
+            return digest_of((kind.__name__, str(value)))
         if kind.__module__ == "multiprocessing.connection":
             raise TypeError("the pickle of a connection is only the number of a file descriptor")
         return None

@@ -6,7 +6,7 @@ import pickle
 import pkgutil
 import sqlite3
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from itertools import chain
 from typing import Any, NamedTuple
@@ -50,7 +50,7 @@ class Journal:
             if _function_in(database, self.path) is None:
                 return []
             rows = database.execute("SELECT input, error FROM failures ORDER BY rowid").fetchall()
-        return [(_load(given, str), _load(error, RuntimeError)) for given, error in rows]
+        return [(_undump(given, str), _undump(error, RuntimeError)) for given, error in rows]
 
 
 class OpenJournal:
@@ -71,6 +71,8 @@ class OpenJournal:
             # locks on it.
             with suppress(FileExistsError):
                 os.close(os.open(path, os.O_CREAT | os.O_EXCL, 0o600))
+            if os.path.isfile(path) and os.path.getsize(path) == 0:
+                os.chmod(path, 0o600)  # before SQLite copies the mode to its rollback file
             self._database = _connect(path, wait_s)
             try:
                 self.is_new = self._begin(name)
@@ -82,7 +84,6 @@ class OpenJournal:
         """Check or create the tables. Return True if they were created."""
         stored_name = _function_in(self._database, self._path)
         if stored_name is None:
-            os.chmod(self._path, 0o600)
             self._database.execute(f"PRAGMA application_id = {APPLICATION_ID}")
             self._database.execute(f"PRAGMA user_version = {FORMAT}")
             for table in _TABLES:
@@ -118,26 +119,28 @@ class OpenJournal:
             key = digest + count.to_bytes(6)
             rows = execute("SELECT result FROM results WHERE key = ?", [key + self._bound])
             row = rows.fetchone()
-        with suppress(Exception):  # for example, the result's class is gone, so run the input again
-            return key, NOT_STORED if row is None else pickle.loads(row[0])  # noqa: S301
-        return key, NOT_STORED
+        # If the result cannot be loaded, for example because its class is gone, run the input.
+        return key, NOT_STORED if row is None else _load(row[0], NOT_STORED)
 
-    def add_result(self, key: bytes, result: Any) -> None:
-        """Keep a result for the next ``write``. Raise an exception if it cannot be pickled."""
-        self._outcomes.append(_Outcome(key, pickle.dumps(result, PROTOCOL)))
+    def add_result(self, key: bytes | None, result: Any) -> bool:
+        """Keep a result for the next ``write``. Return False if it cannot be stored."""
+        pickled = _pickle_of(result) if key else b""
+        self._outcomes.append(_Outcome(key, pickled))
+        return bool(pickled)
 
-    def add_failure(self, key: bytes | None, given: Any, error: BaseException) -> None:
-        """Keep a failure for the next ``write``."""
-        self._outcomes.append(_Outcome(key, _dump(error), _dump(given)))
+    def add_failure(self, key: bytes | None, given: Callable[[], Any], error: Any) -> None:
+        """Keep a failure for the next ``write``. ``given`` is the ``snapshot_of`` the input."""
+        self._outcomes.append(_Outcome(key, _dump(error), _dump(given())))
 
     def write(self) -> None:
         """Store what was added."""
         if not self._outcomes:
             return
         outcomes = [self._outcomes.popleft() for _ in range(len(self._outcomes))]
-        results = [(key + self._bound, one) for key, one, given in outcomes if key and not given]
+        succeeded = [(key, result) for key, result, given in outcomes if key and not given]
+        results = [(key + self._bound, result) for key, result in succeeded if result]
         failures = [(key, given, error) for key, error, given in outcomes if given]
-        cured = [(key,) for key, _, given in outcomes if not given]
+        cured = [(key,) for key, _ in succeeded]
         with _explained(self._path):
             self._run_for("INSERT OR REPLACE INTO results VALUES {}", results)
             self._run_for("INSERT OR REPLACE INTO failures VALUES {}", failures)
@@ -164,11 +167,13 @@ class OpenJournal:
 class _Outcome(NamedTuple):
     key: bytes | None
     pickled: bytes
-    """The result or the error."""
+    """The error, or the result, which is empty if it cannot be pickled."""
     failed_input: bytes = b""
 
 
 def _connect(path: str, wait_s: float) -> sqlite3.Connection:
+    if not os.path.isfile(path):
+        raise JournalError(f"{path} is no journal, nor a regular file: name another file")
     database = sqlite3.connect(path, wait_s, isolation_level=None, check_same_thread=False)
     try:
         database.execute("PRAGMA locking_mode = EXCLUSIVE")  # keeps the lock after a commit
@@ -227,19 +232,39 @@ class _PublicNames(pickle.Pickler):
         return NotImplemented
 
 
+def snapshot_of(given: Any) -> Callable[[], Any]:
+    """Return a function that returns an input as it is now. A generator may change it later."""
+    try:
+        pickled = pickle.dumps(given, PROTOCOL)
+    except Exception:  # Pickling runs the user's code, which may raise anything.
+        return lambda: given
+    return lambda: _load(pickled, "an input that cannot be unpickled")
+
+
+def _pickle_of(value: Any) -> bytes:
+    """Return the pickle of a value, or no bytes if it has none."""
+    try:
+        _PublicNames(file := io.BytesIO(), PROTOCOL).dump(value)
+    except Exception:  # Pickling runs the user's code, which may raise anything.
+        return b""
+    return file.getvalue()
+
+
 def _dump(value: Any) -> bytes:
     """Return the pickle of an input or error, with its text in case that cannot be loaded."""
-    text, pickled = object.__repr__(value), b""
+    text = object.__repr__(value)
     with suppress(Exception):
         text = repr(value)[:1000]
-        _PublicNames(file := io.BytesIO(), PROTOCOL).dump(value)
-        pickled = file.getvalue()
-    return pickle.dumps((text, pickled), PROTOCOL)
+    return pickle.dumps((text, _pickle_of(value)), PROTOCOL)
 
 
-def _load(dumped: bytes, from_text: Any) -> Any:
+def _undump(dumped: bytes, from_text: Callable[[str], Any]) -> Any:
     text, pickled = pickle.loads(dumped)  # noqa: S301
+    return _load(pickled, from_text(text))
+
+
+def _load(pickled: bytes, default: Any) -> Any:
     try:
         return pickle.loads(pickled)  # noqa: S301
     except Exception:  # Unpickling runs the user's code, which may raise anything.
-        return from_text(text)
+        return default

@@ -8,6 +8,7 @@ import atexit
 import os
 import sys
 import threading
+import weakref
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import closing, suppress
@@ -15,7 +16,7 @@ from functools import partial
 from typing import Any
 
 from balancer.maps.digests import digest_of
-from balancer.maps.journal import NOT_STORED, JournalError, OpenJournal
+from balancer.maps.journal import NOT_STORED, JournalError, OpenJournal, snapshot_of
 from balancer.maps.map_results import Arguments, MapResults, as_given
 from balancer.maps.progress import ProgressBar, tqdm_class
 from balancer.maps.tracking import Tracking
@@ -36,7 +37,8 @@ class _TrackedFuture(Future[Any]):
     call: Future[Any] | None = None
 
     def cancel(self) -> bool:
-        return self.call is not None and self.call.cancel()
+        call = self.call  # another thread may clear it
+        return call is not None and call.cancel()
 
 
 class Tracker:
@@ -74,10 +76,13 @@ class Tracker:
         """Start the first calls, and return the map's iterator."""
         submit = self._submit_chunk if chunksize > 1 else self._submit_one
         try:
-            return self._checked(results.of(submit, self._counted(items), chunksize, ordered))
+            checked = self._checked(results.of(submit, self._counted(items), chunksize, ordered))
         except BaseException:
             self._close()
             raise
+        # An iterator that is dropped unread runs no ``finally``, and its calls go on.
+        weakref.finalize(checked, setattr, self, "_has_all_inputs", True)
+        return checked
 
     def _counted(self, items: Iterator[Arguments]) -> Iterator[Arguments]:
         for item in items:
@@ -94,7 +99,7 @@ class Tracker:
         finally:
             self._close()
             del results  # this cancels the calls that have not begun
-        self._check()
+            self._check()
 
     def _check(self) -> None:
         if self._error is not None:
@@ -119,15 +124,18 @@ class Tracker:
         if not missing:
             future.set_result(results[0] if is_single else [*results])
             return future
-        entries = {at: (keys[at], inputs[at]) for at in missing}
+        entries = {at: (keys[at], self._snapshot_of(inputs[at])) for at in missing}
         future.call = self._start([inputs[at] for at in missing])
         future.call.add_done_callback(partial(self._end, future, entries, [*results], is_single))
         return future
 
+    def _snapshot_of(self, arguments: Arguments) -> Any:
+        return self._journal and snapshot_of(self._shown(arguments))
+
     def _end(
         self,
         future: _TrackedFuture,
-        entries: dict[int, tuple[bytes | None, Arguments]],
+        entries: dict[int, tuple[bytes | None, Any]],
         results: list[Any],
         is_single: bool,
         call: Future[Any],
@@ -149,10 +157,10 @@ class Tracker:
         self._add_results([key for key, _ in entries.values()], new)
         future.set_result(results[0] if is_single else results)
 
-    def _add_failures(self, entries: list[tuple[Any, Arguments]], error: BaseException) -> None:
-        for key, arguments in entries:
+    def _add_failures(self, entries: list[tuple[Any, Any]], error: BaseException) -> None:
+        for key, snapshot in entries:
             if self._journal is not None:
-                self._journal.add_failure(key, self._shown(arguments), error)
+                self._journal.add_failure(key, snapshot, error)
         self._count(len(entries), failed=len(entries))
 
     def _add_results(self, keys: list[bytes | None], results: list[Any]) -> None:
@@ -182,6 +190,7 @@ class Tracker:
             with self._file_lock:
                 if not self._is_closed.is_set():
                     self._update(is_last=False)
+            self._close_if_done()
 
     def _update(self, is_last: bool) -> None:
         try:
@@ -190,7 +199,8 @@ class Tracker:
         except JournalError as error:
             self._error = self._error or error
         if self._bar is not None:
-            self._bar.show(self._ended, self._failed, self._stored)
+            with suppress(OSError, ValueError):  # stderr may be closed, or have no reader
+                self._bar.show(self._ended, self._failed, self._stored)
 
     def _close_if_done(self) -> None:
         # Do not wait for the reader: it may never ask for more than the last result.
@@ -207,7 +217,7 @@ class Tracker:
                 self._is_closed.set()
             atexit.unregister(self._close)
             self._update(is_last=True)
-            with suppress(OSError):  # stderr may be a pipe without a reader
+            with suppress(OSError, ValueError):
                 if self._bar is not None:
                     self._bar.close()
                 if self._journal is not None and (self._unstored or not self._journal.is_new):
@@ -222,13 +232,7 @@ class Tracker:
 
 def _add_to(journal: OpenJournal, keys: list[bytes | None], results: list[Any]) -> int:
     """Add results to the journal, and return how many of them it cannot store."""
-    added = 0
-    for key, result in zip(keys, results, strict=True):
-        with suppress(Exception):  # Pickling runs the user's code, which may raise anything.
-            if key is not None:
-                journal.add_result(key, result)
-                added += 1
-    return len(keys) - added
+    return len(keys) - sum(map(journal.add_result, keys, results))
 
 
 def _bound_in(tracking: Tracking) -> bytes:

@@ -1,0 +1,149 @@
+"""What a journal stores, and which files it refuses."""
+
+import os
+import sqlite3
+from concurrent.futures import Future
+from contextlib import closing
+from threading import Lock
+
+import pytest
+
+from balancer import Journal, JournalError
+from balancer.maps import journal
+from balancer.maps.map_results import MapResults
+from balancer.maps.tracker import Tracker
+from balancer.maps.tracking import Tracking
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "journal.db"
+
+
+def run(path, inputs, function=str, name="work", bound=None):
+    """Map a function in this thread, and return the results and the inputs that were run."""
+    called = []
+
+    def start(chunk):
+        [[given]], future = chunk, Future()
+        called.append(given)
+        try:
+            future.set_result(function(given))
+        except Exception as error:
+            future.set_exception(error)
+        return future
+
+    tracker = Tracker(Tracking(path, False, None, name, bound), start, lambda f, _: [f.result()])
+    return [*tracker.run(MapResults(None, None, None, True), zip(inputs), 1, True)], called
+
+
+def execute(path, statement):
+    with closing(sqlite3.connect(path, isolation_level=None)) as database:
+        return database.execute(statement).fetchall()
+
+
+class Unloadable(Exception):
+    def __init__(self, first, second):
+        super().__init__(first)
+
+
+def fail(given):
+    raise Unloadable("bad", given)
+
+
+@pytest.mark.parametrize("is_there", [False, True])
+def test_a_journal_is_one_private_file_with_a_version(path, is_there):
+    if is_there:
+        path.touch(0o644)
+    run(path, [1])
+    assert list(path.parent.iterdir()) == [path]
+    assert path.stat().st_mode & 0o777 == 0o600
+    assert execute(path, "PRAGMA user_version") == [(1,)]
+
+
+def test_more_results_than_one_statement_writes_are_stored_and_none_is_a_result(path):
+    inputs = range(journal.ROWS_AT_ONCE + 1)
+    run(path, inputs, lambda _: None)
+    assert run(path, inputs) == ([None] * len(inputs), [])
+
+
+def test_an_input_that_cannot_be_recognised_runs_again(path, capsys):
+    cycle = []
+    cycle.append(cycle)
+    inputs = [Lock(), cycle, 1]
+    run(path, inputs)
+    assert "2 are not stored" in capsys.readouterr().err
+    assert run(path, inputs) == ([*map(str, inputs)], inputs[:2])
+
+
+@pytest.mark.parametrize("result", [Lock(), Unloadable(1, 2)], ids=["dump", "load"])
+def test_a_result_that_pickle_refuses_is_no_failure_and_runs_again(path, result):
+    run(path, [1], fail)
+    assert run(path, [1], lambda _: result) == ([result], [1])
+    assert Journal(path).failures() == []
+    assert run(path, [1]) == (["1"], [1])
+
+
+def test_a_failure_that_pickle_refuses_is_listed_once_by_its_text(path):
+    lock = Lock()
+    for _ in range(2):
+        run(path, [lock], fail)
+    [(given, error)] = Journal(path).failures()
+    assert (given, type(error), str(error)) == (repr(lock), RuntimeError, "Unloadable('bad')")
+
+
+def test_a_function_that_cannot_be_recognised_is_refused(path):
+    with pytest.raises(TypeError, match="top level of a module"):
+        run(path, [1], bound=Lock())
+    assert not path.exists()
+
+
+def newer_format(path):
+    run(path, [1])
+    execute(path, "PRAGMA user_version = 2")
+
+
+@pytest.mark.parametrize(
+    ("make", "text"),
+    [
+        (lambda path: run(path, [1], name="other"), "journal of other, not of work"),
+        (newer_format, "has format 2.*upgrade"),
+        (lambda path: path.write_text("\n"), "is no journal"),
+        (lambda path: path.write_text("a,b\n" * 2000), "is no journal"),
+        (lambda path: execute(path, "CREATE TABLE results (key)"), "is no journal"),
+        (lambda path: execute(path, "PRAGMA journal_mode = WAL"), "is no journal"),
+    ],
+    ids=["function", "format", "one byte", "text", "sqlite", "sqlite with wal"],
+)
+def test_a_refused_file_stays_as_it_is(path, make, text):
+    make(path)
+    before = path.read_bytes(), path.stat().st_mode
+    with pytest.raises(JournalError, match=text):
+        run(path, [1])
+    assert (path.read_bytes(), path.stat().st_mode) == before
+    assert list(path.parent.iterdir()) == [path]
+
+
+def test_a_journal_that_another_run_has_open_is_refused(path):
+    with closing(journal.OpenJournal(str(path), "work", b"")):
+        before = path.read_bytes()
+        with pytest.raises(JournalError, match="another run has the journal"):
+            journal.OpenJournal(str(path), "work", b"", wait_s=0)
+        assert path.read_bytes() == before
+
+
+@pytest.mark.parametrize("make", [os.mkdir, os.mkfifo])
+def test_what_is_no_regular_file_is_refused_and_keeps_its_mode(path, make):
+    make(path)
+    mode = path.stat().st_mode
+    with pytest.raises(JournalError, match="is no journal"):
+        run(path, [1])
+    assert path.stat().st_mode == mode
+
+
+def test_a_missing_folder_or_journal_is_named_and_not_created(path):
+    with pytest.raises(JournalError, match=r"journal\.db/inner: No such file or directory"):
+        run(path / "inner", [1])
+    with pytest.raises(JournalError, match="there is no journal"):
+        Journal(path).failures()
+    assert not path.exists()
