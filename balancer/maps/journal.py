@@ -174,7 +174,7 @@ class _Outcome(NamedTuple):
 def _connect(path: str, wait_s: float) -> sqlite3.Connection:
     if not os.path.isfile(path):
         raise JournalError(f"{path} is no journal, nor a regular file: name another file")
-    database = sqlite3.connect(path, wait_s, isolation_level=None, check_same_thread=False)
+    database = sqlite3.connect(path, timeout=wait_s, isolation_level=None, check_same_thread=False)
     try:
         database.execute("PRAGMA locking_mode = EXCLUSIVE")  # keeps the lock after a commit
         database.execute("BEGIN EXCLUSIVE")
