@@ -1,10 +1,15 @@
 """The command ``map``: run a function for many inputs in an ``Executor``."""
 
 import argparse
+import inspect
 import os
+import signal
 import sys
+import traceback
 from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
+from concurrent.futures import BrokenExecutor
+from contextlib import suppress
 from functools import partial
 from typing import Any, TextIO
 
@@ -17,7 +22,7 @@ from balancer.cli.arguments import (
     fail,
 )
 from balancer.client.command_line.input_lines import input_lines
-from balancer.client.command_line.value_text import accept_any_text, json_text
+from balancer.client.command_line.value_text import json_text
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.executor.executor import Executor
 from balancer.maps.journal import JournalError
@@ -29,6 +34,7 @@ from balancer.text.units import parse_duration_s, parse_size_bytes
 from balancer.worker.loading.handler_import import UnknownHandler, import_object
 
 CALLS_AHEAD = 10_000
+"""How many calls are submitted at a time, which limits their memory."""
 
 
 def map_parser() -> argparse.ArgumentParser:
@@ -59,8 +65,7 @@ def _read(parse: Callable[[str], float]) -> Callable[[str], float]:
 def run_map(argv: Sequence[str]) -> int:
     """Run the batch that ``argv`` describes, and return the exit code."""
     flags = map_parser().parse_intermixed_args(argv)
-    accept_any_text()
-    report = _Report(_take_stdout())
+    output = _take_stdout()
     function = _import(flags.handler)
     try:
         inputs = flags.inputs or _read_inputs()
@@ -72,34 +77,51 @@ def run_map(argv: Sequence[str]) -> int:
         )
     except ValueError as error:
         raise ConfigError(str(error).replace("max_workers", "--workers")) from None
-    report.expect(inputs)
+    report = _Report(inputs, output)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        with executor:
-            for text, result in executor.map(
-                function,
-                inputs,
-                journal=flags.journal,
-                progress=_can_show_bar(),
-                return_exceptions=True,
-                ordered=False,
-                buffersize=CALLS_AHEAD,
-            ):
-                report.add(text, result)
-    except JournalError as error:
-        return fail(str(error), FAILED if report.ended else BAD_CONFIGURATION)
+        _run(executor, function, inputs, flags.journal, report)
     except KeyboardInterrupt:
-        report.finish()
+        with suppress(BrokenPipeError):  # Ctrl-C also ends the next command of a pipeline.
+            report.finish()
         advice = "to go on, run the same command again"
         if flags.journal is None:
             advice = "to be able to go on after an interruption, add --journal FILE"
         done = f"{report.ended} of {plural(len(inputs), 'input')}"
         print(f"interrupted after {done}; {advice}", file=sys.stderr)
         return INTERRUPTED
+    except BrokenPipeError:
+        return FAILED
+    except (BrokenExecutor, OSError) as error:
+        is_refused = isinstance(error, JournalError) and not report.ended
+        return fail(str(error).partition("\n")[0], BAD_CONFIGURATION if is_refused else FAILED)
     return report.finish()
+
+
+def _run(
+    executor: Executor, function: Any, inputs: list[str], journal: str | None, report: "_Report"
+) -> None:
+    with executor:
+        try:
+            for text, result in executor.map(
+                function,
+                inputs,
+                journal=journal,
+                progress=_can_show_bar(),
+                return_exceptions=True,
+                ordered=False,
+                buffersize=CALLS_AHEAD,
+            ):
+                report.add(text, result)
+        except OSError:
+            executor.kill_workers()  # Their results have nowhere to go, and a call may hang.
+            raise
 
 
 def _take_stdout() -> TextIO:
     """Return the standard output, and send all that the user's code prints to stderr instead."""
+    if sys.stdout is None:
+        raise ConfigError("the standard output is closed: to drop the results, use > /dev/null")
     output = open(os.dup(1), "w", encoding=sys.stdout.encoding, errors="backslashreplace")  # noqa: SIM115
     os.dup2(2, 1)
     return output
@@ -111,13 +133,23 @@ def _import(spec: str) -> Any:
         function = import_object(spec)
     except UnknownHandler as error:
         raise ConfigError(str(error)) from None
+    except (Exception, SystemExit) as error:
+        frames = traceback.extract_tb(error.__traceback__)
+        places = [f" ({one.filename}:{one.lineno})" for one in frames if one.name == "<module>"]
+        raise ConfigError(f"cannot import {spec}: {_text_of(error)}{''.join(places[:1])}") from None
     if not callable(function):
         raise ConfigError(f"{spec} is no function")
+    if inspect.iscoroutinefunction(function):
+        raise ConfigError(f"{spec} is async: name a plain function that calls it by asyncio.run")
     return function
 
 
+def _text_of(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}"
+
+
 def _read_inputs() -> list[str]:
-    if sys.stdin.isatty():
+    if sys.stdin is None or sys.stdin.isatty():
         raise ConfigError("map needs inputs: write them after the function, or use < FILE")
     lines = [*input_lines(lambda: False)]
     for number, line in lines:
@@ -136,24 +168,25 @@ def _can_show_bar() -> bool:
 class _Report:
     """Prints a JSON line for each input, in the order of the inputs, and lists the failures."""
 
-    def __init__(self, output: TextIO) -> None:
+    def __init__(self, inputs: Sequence[str], output: TextIO) -> None:
         self._output = output
         self.ended = 0
-        self._unprinted: deque[str] = deque()
+        self._unprinted = deque(inputs)
         self._lines: dict[str, deque[str]] = defaultdict(deque)
         """The lines that wait for an earlier input, by their input."""
         self._failures: list[str] = []
 
-    def expect(self, inputs: Sequence[str]) -> None:
-        self._unprinted.extend(inputs)
-
     def add(self, text: str, result: Any) -> None:
         self.ended += 1
-        outcome = {"result": result}
-        if isinstance(result, Exception):
-            outcome = {"error": f"{type(result).__name__}: {result}"}
-            self._failures.append(f"{text}: {outcome['error'].splitlines()[0]}")
-        self._lines[text].append(json_text({"input": text, **outcome}))
+        try:
+            is_error = isinstance(result, Exception)
+            outcome = _text_of(result) if is_error else json_text(result)
+        except Exception as error:  # Making the text runs the user's code.
+            is_error, outcome = True, f"the outcome cannot be printed: {_text_of(error)}"
+        if is_error:
+            self._failures.append(f"{text}: {outcome.splitlines()[0]}")
+        field = f'"error":{json_text(outcome)}' if is_error else f'"result":{outcome}'
+        self._lines[text].append(f'{{"input":{json_text(text)},{field}}}')
         while self._unprinted and self._unprinted[0] in self._lines:
             self._print_first()
 

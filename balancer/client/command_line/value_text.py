@@ -10,6 +10,7 @@ from typing import Any
 
 from balancer.text.printable_text import printable_block
 from balancer.values.payloads import pack_plain, unpack_value
+from balancer.values.unsendable import Unsendable
 
 
 def accept_any_text() -> None:
@@ -53,7 +54,10 @@ def _plain(value: Any) -> Any:
         return repr(value)  # JSON has no such number
     if value is None or isinstance(value, str | int | float):
         return value
-    plain = unpack_value(pack_plain(value))
+    try:
+        plain = unpack_value(pack_plain(value))
+    except Unsendable:
+        return repr(value)
     return repr(value) if type(plain) is type(value) else _plain(plain)
 
 

@@ -1,0 +1,126 @@
+"""The bar of ``map(progress=True)``, in a terminal and in a log."""
+
+import re
+import sys
+from contextlib import closing, contextmanager
+
+import pytest
+
+from balancer import Executor
+from balancer.maps import progress
+from tests.support.processes import PROJECT, python_path
+from tests.support.top.terminals import Terminal
+
+SCRIPT = """
+import os, subprocess, sys, time
+from balancer import Cluster, Executor
+
+def work(item):
+    if item == "bad":
+        raise ValueError(item)
+    while item != "good" and not os.path.exists(item):
+        time.sleep(0.01)
+    if item == "talk":
+        for number in range(20):
+            print(f"worker {number}", flush=True)
+            subprocess.run(["sh", "-c", f"echo child {number} >&2"])
+            time.sleep(0.02)
+    return item
+
+if __name__ == "__main__":
+    items, options = ["end", "good", "bad", "talk"], {"progress": True, "return_exceptions": True}
+    if sys.argv[1] == "Cluster":
+        with Cluster(work, workers=2, try_timeout=600) as cluster:
+            list(cluster.map(items, **options))
+    else:
+        with Executor(2) as executor:
+            results = executor.map(work, items, **options)
+            for result in results:
+                if sys.argv[1] == "mistake":
+                    open("talk", "w").close()
+                    raise LookupError("in the loop")
+"""
+BAR = r" *\d+%\|.*\| \d/4, 1 failed"
+
+
+@contextmanager
+def batch(folder, kind="Executor", size=(80, 24)):
+    """The first and the last of four calls wait for the files ``end`` and ``talk``."""
+    (folder / "batch.py").write_text(SCRIPT)
+    environment = {"PYTHONPATH": python_path(PROJECT)}
+    command = sys.executable, "batch.py", kind
+    with closing(Terminal(*size, *command, env=environment, cwd=folder)) as terminal:
+        wait_for_bar(terminal, "2/4, 1 failed")
+        yield terminal
+
+
+def wait_for_bar(terminal, text):
+    return terminal.wait_until(lambda screen: text in screen.split("\n")[-1]).split("\n")
+
+
+def assert_all_rows_scroll(terminal):
+    with open(terminal.theirs, "w", closefd=False) as shell:
+        shell.write("\n" * 100 + "prompt")
+    assert terminal.wait_for("prompt").lstrip("\n") == "prompt"
+    assert terminal.screen().endswith("prompt")
+
+
+@pytest.mark.parametrize("kind", ["Executor", "Cluster"])
+def test_the_bar_counts_past_a_hanging_call_and_no_output_tears_it(tmp_path, kind):
+    with batch(tmp_path, kind, (100, 30)) as terminal:
+        (tmp_path / "talk").touch()
+        terminal.wait_for("child 19")
+        *above, bar = wait_for_bar(terminal, "3/4")
+        assert re.match(BAR, bar)
+        said = [re.sub(r".*\| (?=worker|child)", "", line) for line in above if line]
+        assert len(said) == 28
+        assert [line for line in said if not re.fullmatch(r"(worker|child) \d+", line)] == []
+        (tmp_path / "end").touch()
+        assert terminal.wait_for_end() == 0
+        assert terminal.wait_for("4/4, 1 failed").count("%|") == 1
+        assert_all_rows_scroll(terminal)
+
+
+def test_the_bar_follows_the_size_of_the_terminal(tmp_path):
+    with batch(tmp_path, size=(30, 4)) as terminal:
+        for size in [(100, 20), (40, 10)]:
+            terminal.resize(*size)
+            terminal.wait_until(lambda screen, size=size: len(screen.split("\n")[-1]) < size[0])
+            *above, bar = wait_for_bar(terminal, "2/4")
+            assert re.match(BAR, bar)
+            assert not any(above)
+
+
+def test_the_terminal_is_normal_after_ctrl_c(tmp_path):
+    with batch(tmp_path) as terminal:
+        terminal.press("\x03")
+        terminal.wait_for_end()
+        assert b"KeyboardInterrupt" in terminal.output
+        assert_all_rows_scroll(terminal)
+
+
+def test_the_terminal_is_normal_after_an_exception(tmp_path):
+    with batch(tmp_path, "mistake") as terminal:
+        (tmp_path / "end").touch()
+        assert terminal.wait_for_end() == 1
+        terminal.wait_for("LookupError: in the loop")
+        assert_all_rows_scroll(terminal)
+
+
+def test_a_night_adds_few_lines_to_a_log(monkeypatch, capsys):
+    second, night_s = 0, 12 * 3600
+    monkeypatch.setattr(progress, "monotonic", lambda: second)
+    bar = progress.ProgressBar(night_s)
+    for second in range(1, night_s + 1):
+        bar.show(second, 3, 0)
+    bar.close()
+    log = capsys.readouterr().err
+    assert 50 < log.count("\n") < 120
+    assert not {"\r", "\x1b"} & {*log}
+    assert "43200/43200, 3 failed [12:00:00<" in log.splitlines()[-1]
+
+
+def test_without_tqdm_the_error_says_how_to_install_it(monkeypatch):
+    monkeypatch.setitem(sys.modules, "tqdm.auto", None)
+    with Executor(1) as executor, pytest.raises(ImportError, match=r"extra 'ui': .*install.*tqdm"):
+        executor.map(abs, [1], progress=True)
