@@ -2,6 +2,7 @@
 
 import argparse
 import inspect
+import io
 import os
 import signal
 import sys
@@ -120,9 +121,11 @@ def _run(
 
 def _take_stdout() -> TextIO:
     """Return the standard output, and send all that the user's code prints to stderr instead."""
-    if sys.stdout is None:
+    if not isinstance(sys.stdout, io.TextIOWrapper):
         raise ConfigError("the standard output is closed: to drop the results, use > /dev/null")
-    output = open(os.dup(1), "w", encoding=sys.stdout.encoding, errors="backslashreplace")  # noqa: SIM115
+    # JSON is UTF-8 in every locale, and ``json_text`` goes by the encoding of ``sys.stdout``.
+    sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
+    output = open(os.dup(1), "w", encoding="utf-8", errors="backslashreplace")  # noqa: SIM115
     os.dup2(2, 1)
     return output
 
@@ -154,7 +157,9 @@ def _read_inputs() -> list[str]:
     lines = [*input_lines(lambda: False)]
     for number, line in lines:
         check_line(line, number)
-    return [line for _, line in lines]
+    if not lines:
+        print("the standard input has no lines, so nothing runs", file=sys.stderr)
+    return [line.rstrip(" ") for _, line in lines]
 
 
 def _can_show_bar() -> bool:

@@ -64,6 +64,7 @@ class ProgressBar:
         """Print the bar once more, as an ordinary line."""
         if self._in_notebook is not None:
             self._in_notebook.close()
+            self._stream.flush()
         elif size := self._terminal_size():
             self._write(f"{_CLEAR_BELOW}\r\x1b[K{self._text(size.columns - 1)}\n")
         else:

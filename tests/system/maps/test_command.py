@@ -89,10 +89,18 @@ def test_each_argument_gets_a_line_and_prints_go_to_stderr(monkeypatch):
 def test_the_lines_of_stdin_run_once_with_a_journal():
     words = command("work:echo", "--journal", "done.db")
     assert run(words, "é\r\n\r\nb".encode("utf-16"))[0] == 0
-    code, lines, errors = run(words, "c\nb\né\n".encode())
+    code, lines, errors = run(words, "c\nb  \né\n".encode())
     assert (code, [line["result"] for line in lines]) == (0, ["c", "b", "é"])
     assert errors.count("running") == 1
     assert "2 of 3 results came from the journal" in errors
+
+
+def test_an_empty_stdin_gets_a_note():
+    assert run(command("work:echo")) == (
+        0,
+        [],
+        "the standard input has no lines, so nothing runs\n",
+    )
 
 
 def test_any_result_is_valid_json():
