@@ -150,7 +150,7 @@ def test_a_mistake_gets_one_line_and_nothing_runs(arguments, cause):
 
 
 def test_a_closed_output_ends_the_batch_although_a_call_hangs(tmp_path):
-    with started("work:run", "1", "wait_for('closed')", "hang()") as process:
+    with started("work:run", "1", "wait_for('closed')", "hang()", "-w", "3") as process:
         assert json.loads(process.stdout.readline())["result"] == 1
         process.stdout.close()
         (tmp_path / "closed").touch()

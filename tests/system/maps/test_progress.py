@@ -30,10 +30,10 @@ def work(item):
 if __name__ == "__main__":
     items, options = ["end", "good", "bad", "talk"], {"progress": True, "return_exceptions": True}
     if sys.argv[1] == "Cluster":
-        with Cluster(work, workers=2, try_timeout=600) as cluster:
+        with Cluster(work, workers=3, try_timeout=600) as cluster:
             list(cluster.map(items, **options))
     else:
-        with Executor(2) as executor:
+        with Executor(3) as executor:
             results = executor.map(work, items, **options)
             for result in results:
                 if sys.argv[1] == "mistake":
