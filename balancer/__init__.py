@@ -41,8 +41,8 @@ if TYPE_CHECKING:
     from balancer.executor.errors import CallTimedOut, WorkerDied
     from balancer.executor.executor import Executor
     from balancer.maps.journal import Journal, JournalError
-    from balancer.values.registry import register_type
-    from balancer.wire.reply import Reply, Try
+    from balancer.protocol.values.registry import register_type
+    from balancer.protocol.wire.reply import Reply, Try
     from balancer.worker.current_request import Current, current, replace_worker
     from balancer.worker.task import task
 
@@ -90,8 +90,8 @@ _MODULES = {
     "executor.errors": ("CallTimedOut", "WorkerDied"),
     "executor.executor": ("Executor",),
     "maps.journal": ("Journal", "JournalError"),
-    "values.registry": ("register_type",),
-    "wire.reply": ("Reply", "Try"),
+    "protocol.values.registry": ("register_type",),
+    "protocol.wire.reply": ("Reply", "Try"),
     "worker.current_request": ("Current", "current", "replace_worker"),
     "worker.task": ("task",),
 }

@@ -11,8 +11,8 @@ from balancer.cli.help_texts import COMMANDS
 from balancer.cli.map_command import map_parser
 from balancer.cli.top import command as top_command
 from balancer.client.command_line.arguments import call_parser
-from balancer.control.queries import running_names
-from balancer.text.run_and_install_commands import PROGRAM
+from balancer.protocol.control.queries import running_names
+from balancer.system.text.run_and_install_commands import PROGRAM
 from balancer.worker.arguments import worker_parser
 
 

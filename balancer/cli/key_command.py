@@ -6,14 +6,14 @@ import sys
 from contextlib import suppress
 
 from balancer.cli.arguments import OK, parse_command
-from balancer.net.keys.key_file import KEY_COMMAND, format_line
+from balancer.protocol.net.keys.key_file import KEY_COMMAND, format_line
 
 
 def print_key(argv: list[str]) -> int:
     """Print a new secret key for a key file. If stdout is redirected to a file, first make that
     file readable only by its owner."""
     # Imported only here, because it loads zmq, which would slow the start of every command.
-    from balancer.net.keys.curve import new_secret
+    from balancer.protocol.net.keys.curve import new_secret
 
     parse_command(argv, "key")
     # Some file systems have no permissions. If the file stays readable by others, the program that

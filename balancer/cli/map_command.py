@@ -28,10 +28,10 @@ from balancer.config.config_error_and_checks import ConfigError
 from balancer.executor.executor import Executor
 from balancer.maps.journal import JournalError
 from balancer.maps.progress import tqdm_class
-from balancer.text.number_format import plural
-from balancer.text.printable_text import printable_line, short_message
-from balancer.text.text_files import check_line
-from balancer.text.units import parse_duration_s, parse_size_bytes
+from balancer.system.text.number_format import plural
+from balancer.system.text.printable_text import printable_line, short_message
+from balancer.system.text.text_files import check_line
+from balancer.system.text.units import parse_duration_s, parse_size_bytes
 from balancer.worker.loading.handler_import import UnknownHandler, import_object
 
 CALLS_AHEAD = 10_000

@@ -3,7 +3,7 @@
 import os
 import re
 
-from balancer.net.keys.key_file import KEY_COMMAND
+from balancer.protocol.net.keys.key_file import KEY_COMMAND
 
 IPC_PATH_BYTES_MAX = 107
 

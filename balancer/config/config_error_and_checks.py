@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from balancer.config.value_types import SWITCH, ValueType
-from balancer.text.printable_text import quoted, short_message
-from balancer.text.similar_names import intended_name
+from balancer.system.text.printable_text import quoted, short_message
+from balancer.system.text.similar_names import intended_name
 
 
 class ConfigError(ValueError):

@@ -11,7 +11,7 @@ A *draft* is a dict with the parsed keys of one pool, before the defaults are fi
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from balancer.text.app_names import without_arguments
+from balancer.system.text.app_names import without_arguments
 
 Options = Mapping[str, Any]
 

@@ -9,7 +9,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from balancer.process.worker_reports import Report
+    from balancer.system.process.worker_reports import Report
 
 EVERYWHERE = "everywhere"
 """A mistake that shows on any machine: a syntax error, or a missing name or module."""

@@ -12,7 +12,7 @@ from concurrent.futures import wait
 from contextlib import suppress
 from typing import Any, Protocol
 
-from balancer.process.supported_python import assumption
+from balancer.system.process.supported_python import assumption
 
 with assumption("multiprocessing.util.Finalize has changed") as check:
     from multiprocessing.util import Finalize

@@ -5,7 +5,7 @@ import os
 import signal
 from collections.abc import Callable
 
-from balancer.process.event_loop import Loop
+from balancer.system.process.event_loop import Loop
 
 CLOSING_S = 2.0
 """A SIGHUP within this time before or after the closing of the terminal belongs to that closing. It

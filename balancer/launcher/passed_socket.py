@@ -6,7 +6,7 @@ import socket
 
 from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
-from balancer.process import systemd
+from balancer.system.process import systemd
 from balancer.web.address import address_of, is_local
 
 

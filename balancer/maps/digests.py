@@ -14,7 +14,7 @@ from pathlib import PosixPath, PurePosixPath
 from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any
 
-from balancer.process.running_program import place_of
+from balancer.system.process.running_program import place_of
 
 PROTOCOL = 5
 _PLAIN = frozenset({str, bytes, int, float, bool, type(None), tuple, list, dict})

@@ -6,7 +6,7 @@ from contextlib import suppress
 from time import monotonic
 from typing import Any
 
-from balancer.text.run_and_install_commands import how_to_install
+from balancer.system.text.run_and_install_commands import how_to_install
 
 _FORMAT = "{l_bar}{bar}| {n_fmt}/{total_fmt}{postfix} [{elapsed}<{remaining}, {rate_fmt}]"
 """The failures stand before the times, because a narrow terminal cuts off the end."""

@@ -2,7 +2,7 @@
 
 An *attempt* is one run of a request on one worker. It is *lost* if it ends without a usable reply,
 as when its worker dies. A dead worker cannot export its span. So the balancer passes the facts of
-each lost attempt to another worker (``server/reports/lost_attempts.py``), which records the span.
+each lost attempt to another worker (``router/reports/lost_attempts.py``), which records the span.
 """
 
 import sys
@@ -14,13 +14,13 @@ from opentelemetry import context
 from opentelemetry.context import Context
 from opentelemetry.trace import Span, SpanKind, StatusCode, set_span_in_context
 
-from balancer.core.vocabulary import Outcome
+from balancer.protocol.vocabulary import Outcome
+from balancer.protocol.wire.http_messages import HttpRequest
+from balancer.protocol.wire.task import Task
+from balancer.protocol.wire.trace_context import LostAttempt, lost_attempts_in, parent_in
+from balancer.protocol.wire.worker_reply import decode_worker_reply
 from balancer.tracing import http_requests
 from balancer.tracing.tracer import PROPAGATOR, TRACER, span_name
-from balancer.wire.http_messages import HttpRequest
-from balancer.wire.task import Task
-from balancer.wire.trace_context import LostAttempt, lost_attempts_in, parent_in
-from balancer.wire.worker_reply import decode_worker_reply
 
 _OUTCOMES = {Outcome.NOTHING: "empty", Outcome.DONE: "answer"}
 """The values of the span attribute ``failover.outcome`` for two outcomes that are renamed, to match

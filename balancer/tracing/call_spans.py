@@ -8,9 +8,9 @@ from typing import Any, TypeVar
 from opentelemetry.trace import SpanKind, StatusCode, set_span_in_context
 
 from balancer.errors import ClusterError
+from balancer.protocol.wire.reply import Reply
+from balancer.protocol.wire.trace_context import parent_in
 from balancer.tracing.tracer import PROPAGATOR, TRACER, span_name
-from balancer.wire.reply import Reply
-from balancer.wire.trace_context import parent_in
 
 Item = TypeVar("Item")
 

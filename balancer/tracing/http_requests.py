@@ -12,8 +12,8 @@ from opentelemetry import propagate
 from opentelemetry.context import Context
 from opentelemetry.trace import Span, get_current_span, set_span_in_context
 
+from balancer.protocol.wire.http_messages import HttpRequest
 from balancer.tracing.tracer import PROPAGATOR
-from balancer.wire.http_messages import HttpRequest
 
 _INSTRUMENTATIONS = ("opentelemetry.instrumentation.asgi", "opentelemetry.instrumentation.wsgi")
 """The modules by which to recognise instrumentation: OpenTelemetry's instrumentation of each web

@@ -1,6 +1,6 @@
 """Check that the OpenTelemetry API is installed, without importing it."""
 
-from balancer.text.run_and_install_commands import how_to_install
+from balancer.system.text.run_and_install_commands import how_to_install
 
 
 def missing_api() -> str:

@@ -12,11 +12,11 @@ from contextlib import suppress
 from hashlib import sha256
 from time import monotonic
 
-from balancer.control.channel import Message, encode_message
-from balancer.net.keys.certificate import Certificate
-from balancer.net.keys.token_file import read_tokens
-from balancer.net.log_throttle import LogThrottle
-from balancer.text.advice import WhereToSet, as_flag, spelling
+from balancer.protocol.control.channel import Message, encode_message
+from balancer.protocol.net.keys.certificate import Certificate
+from balancer.protocol.net.keys.token_file import read_tokens
+from balancer.protocol.net.log_throttle import LogThrottle
+from balancer.system.text.advice import WhereToSet, as_flag, spelling
 
 REREAD_INTERVAL_S = 0.25
 KNOWN_TOKENS_MAX = 16

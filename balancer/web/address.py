@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from balancer.config.addresses import unix_path_of
-from balancer.net.listener import CannotBind as CannotBind
-from balancer.net.listener import SocketFile, listen_tcp, listen_unix
+from balancer.protocol.net.listener import CannotBind as CannotBind
+from balancer.protocol.net.listener import SocketFile, listen_tcp, listen_unix
 
 
 class Address(NamedTuple):

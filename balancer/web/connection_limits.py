@@ -11,8 +11,8 @@ from email.utils import formatdate
 from time import monotonic
 from typing import Any
 
-from balancer.net.delivery import queued_bytes
-from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.protocol.net.delivery import queued_bytes
+from balancer.system.process.descriptor_limit import raise_descriptor_limit
 from balancer.web.access import UNIX_PEER, Access
 from balancer.web.http_exchange import Handler, ServerState
 from balancer.web.http_protocol import PROGRESS_BYTES, HttpProtocol

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from io import FileIO
 
-from balancer.net.send_errors import is_peer_gone
+from balancer.protocol.net.send_errors import is_peer_gone
 
 CHECK_INTERVAL_MS = 100
 _CALL_BYTES_MAX = 4 << 20

@@ -14,11 +14,11 @@ from http import HTTPStatus
 from typing import Any, Protocol
 from urllib.parse import unquote
 
-from balancer.text.shortages import describe_shortage
+from balancer.protocol.wire.http_messages import HttpRequest
+from balancer.system.text.shortages import describe_shortage
 from balancer.web.file_sender import FileSender
 from balancer.web.inline_task import InlineTask
 from balancer.web.request_parser import RawHeaders as RawHeaders
-from balancer.wire.http_messages import HttpRequest
 
 PIECE_BYTES = 64 * 1024
 """The buffer limit of a connection. Reading pauses while more than this of a request's body waits

@@ -24,7 +24,8 @@ from contextlib import suppress
 from time import monotonic
 from typing import Any
 
-from balancer.net.listener import set_keepalive
+from balancer.protocol.net.listener import set_keepalive
+from balancer.protocol.wire.http_messages import HttpRequest
 from balancer.web.file_sender import FileSender
 from balancer.web.guards import refuse_in_plain_text
 from balancer.web.http_exchange import (
@@ -39,7 +40,6 @@ from balancer.web.http_exchange import (
 from balancer.web.inline_task import InlineTask
 from balancer.web.request_parser import InvalidHttp, RequestParser
 from balancer.web.tls_acceptor import PAUSE_S
-from balancer.wire.http_messages import HttpRequest
 
 SEND_BUFFER_BYTES = 256 * 1024
 PROGRESS_BYTES = 1024

@@ -7,7 +7,7 @@ from urllib.parse import quote_from_bytes, urlsplit
 
 import httptools
 
-from balancer.wire.http_messages import HttpRequest
+from balancer.protocol.wire.http_messages import HttpRequest
 
 HEAD_BYTES_MAX = 64 * 1024
 _INVALID_URL = (

@@ -15,8 +15,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from balancer.net.handshake_limit import HandshakeLimit
-from balancer.net.keys.certificate import Certificate
+from balancer.protocol.net.handshake_limit import HandshakeLimit
+from balancer.protocol.net.keys.certificate import Certificate
 from balancer.web.access import WarningLog
 
 HANDSHAKES_MAX = 4000

@@ -1,5 +1,6 @@
 """Note the blocks of ``SharedMemory`` that a worker has created and has not closed, so that its
-supervisor can free them when the worker has ended (``containment/temp_dirs.py``). Linux only.
+supervisor can free them when the worker has ended (``system/containment/temp_dirs.py``). Linux
+only.
 
 Python's resource tracker cannot do that job. It is killed with the worker, and if it is quicker, it
 also frees the blocks that the worker has only opened, or has closed and handed to a caller.
@@ -10,7 +11,7 @@ import sys
 from contextlib import suppress
 from typing import Any
 
-from balancer.containment.temp_dirs import BLOCK_NOTE, BLOCKS
+from balancer.system.containment.temp_dirs import BLOCK_NOTE, BLOCKS
 from balancer.worker.current_request import current_request
 
 MODULE = "multiprocessing.shared_memory"

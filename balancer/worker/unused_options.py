@@ -10,8 +10,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 
-from balancer.text.advice import NO_EFFECT
-from balancer.text.app_names import without_arguments
+from balancer.system.text.advice import NO_EFFECT
+from balancer.system.text.app_names import without_arguments
 from balancer.worker.options import WorkerOptions
 
 _VARIABLES_FOR_HANDLERS = ("CLUSTER_BIND", "CLUSTER_NAME", "CLUSTER_RUNTIME_DIR")
@@ -94,7 +94,7 @@ def _warn(text: str, options: WorkerOptions) -> None:
     # Imported only here, because these modules would slow the start of every worker.
     from datetime import UTC, datetime
 
-    from balancer.process import systemd
+    from balancer.system.process import systemd
 
     line = f"warning: {text}\n"
     if options.log_format == "json":

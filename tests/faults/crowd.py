@@ -17,7 +17,7 @@ import psutil
 import zmq
 
 from balancer import Client
-from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.system.process.descriptor_limit import raise_descriptor_limit
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import balancer_pid
 from tests.support.ports import free_address

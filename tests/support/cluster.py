@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from balancer.cli.main import main
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.cluster_logs import SHOWN_CHARACTERS_MAX, ShownLog
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree

@@ -2,8 +2,8 @@
 
 import select
 
-from balancer.core.events import Event
-from balancer.server.links.link import Link
+from balancer.router.core.events import Event
+from balancer.router.links.link import Link
 from tests.support.waiting import PATIENCE_S, wait_until
 
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import IO, Any
 
-from balancer.process import parent_death
+from balancer.system.process import parent_death
 from tests.support.processes import PROJECT, is_alive, process_tree
 from tests.support.waiting import wait_until
 

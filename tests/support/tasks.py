@@ -1,7 +1,7 @@
 """Build a batch as the balancer sends it to a worker."""
 
-from balancer.wire.task import Task
-from balancer.wire.worker_messages import encode_batch
+from balancer.protocol.wire.task import Task
+from balancer.protocol.wire.worker_messages import encode_batch
 
 
 def batch_frames(headers, payloads):

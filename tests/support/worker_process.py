@@ -18,10 +18,10 @@ import msgpack
 import psutil
 import zmq
 
-from balancer.core.vocabulary import WorkerReply
-from balancer.wire import worker_messages
-from balancer.wire.task import Task
-from balancer.wire.worker_reply import HandlerRaised, decode_worker_reply
+from balancer.protocol.vocabulary import WorkerReply
+from balancer.protocol.wire import worker_messages
+from balancer.protocol.wire.task import Task
+from balancer.protocol.wire.worker_reply import HandlerRaised, decode_worker_reply
 from tests.support.processes import is_alive, is_sleeping, running
 from tests.support.unix_sockets import roomy
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

@@ -11,9 +11,9 @@ from balancer.cli.arguments import CLUSTER_FLAGS, parse_command
 from balancer.cli.bench.schedule import CONCURRENCY_DEFAULT, BenchPlan
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.value_types import ADDRESS, COUNT, DURATION, SIZE, duration
-from balancer.text.printable_text import excerpt, quoted
-from balancer.text.units import format_size_bytes, parse_size_bytes
-from balancer.wire.client_request import encode_payload
+from balancer.protocol.wire.client_request import encode_payload
+from balancer.system.text.printable_text import excerpt, quoted
+from balancer.system.text.units import format_size_bytes, parse_size_bytes
 
 RATE_MAX_PER_S = 1_000_000.0
 KILL_EVERY_MIN_S = 0.1

@@ -19,10 +19,10 @@ from balancer.cli.cluster_commands import fail_without_cluster
 from balancer.cli.events_and_trace import print_json
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.file_and_environment import read_settings
-from balancer.control.queries import NotRunning, ask
-from balancer.net.keys.key_file import KeyFile, KeyFileError
-from balancer.text.number_format import number
-from balancer.text.run_and_install_commands import TO_TYPE
+from balancer.protocol.control.queries import NotRunning, ask
+from balancer.protocol.net.keys.key_file import KeyFile, KeyFileError
+from balancer.system.text.number_format import number
+from balancer.system.text.run_and_install_commands import TO_TYPE
 
 BAR_COLUMNS = 20
 DRAW_EVERY_S = 0.2

@@ -6,9 +6,9 @@ from typing import Any
 
 from balancer.cli.bench.results import INTERRUPTED, Result
 from balancer.cli.bench.schedule import LATE_S
-from balancer.text.number_format import duration, number, plural
-from balancer.text.printable_text import printable_line
-from balancer.text.units import format_duration_s
+from balancer.system.text.number_format import duration, number, plural
+from balancer.system.text.printable_text import printable_line
+from balancer.system.text.units import format_duration_s
 
 COLUMNS = 80
 TITLE_COLUMNS = 13

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from balancer.cli.bench.schedule import LATE_SHARE_MAX, BenchPlan, OpenLoop, Schedule
-from balancer.control.histogram import LIMITS_S
-from balancer.wire.reply import Reply
+from balancer.protocol.control.histogram import LIMITS_S
+from balancer.protocol.wire.reply import Reply
 
 _FINE_US = 100_000
 _MEDIUM_US = 10_000_000

@@ -11,8 +11,8 @@ from time import monotonic
 from typing import Any
 
 from balancer.cli.bench.results import RunStats
-from balancer.control.queries import NotRunning, ask
-from balancer.control.readiness import IN_ROTATION
+from balancer.protocol.control.queries import NotRunning, ask
+from balancer.protocol.control.readiness import IN_ROTATION
 
 NO_CLUSTER = "the cluster did not answer the command"
 NO_WORKER = "no worker was in rotation"

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from balancer.cli.arguments import parse_command, select_cluster, ways_to_install
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.value_types import duration
-from balancer.text.run_and_install_commands import TO_TYPE
+from balancer.system.text.run_and_install_commands import TO_TYPE
 
 INTERVAL_MIN_S = 0.1
 INTERVAL_S = 1.0

@@ -19,8 +19,8 @@ from balancer.cli.top.styled_text import (
     wrapped,
 )
 from balancer.cli.top.worker_table import STYLES
-from balancer.control.channel import Message
-from balancer.control.log_events import RecentEvents, is_of_request
+from balancer.protocol.control.channel import Message
+from balancer.protocol.control.log_events import RecentEvents, is_of_request
 
 NOTICE_LINES_MAX = 3
 _LEVELS = {"warning": WARNING, "error": "red"}

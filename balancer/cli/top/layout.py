@@ -10,8 +10,8 @@ from balancer.cli.top.header import figures, graphs, pools, processes, title
 from balancer.cli.top.state_and_keystrokes import Model
 from balancer.cli.top.styled_text import MARGIN, QUIET, fitted, wrapped
 from balancer.cli.top.worker_table import details, heading, table
-from balancer.text.number_format import age
-from balancer.text.run_and_install_commands import TO_TYPE
+from balancer.system.text.number_format import age
+from balancer.system.text.run_and_install_commands import TO_TYPE
 
 ROWS_MIN = 4
 EVENTS_MIN = 3

@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from balancer.control.channel import Message
-from balancer.control.chart_points import ChartPoints
-from balancer.control.log_events import RecentEvents
+from balancer.protocol.control.channel import Message
+from balancer.protocol.control.chart_points import ChartPoints
+from balancer.protocol.control.log_events import RecentEvents
 
 EVENTS_MAX = 100
 SILENCE_S = 2.5

@@ -5,8 +5,8 @@ from datetime import datetime
 
 from rich.text import Text
 
-from balancer.text.number_format import count, plural
-from balancer.text.printable_text import printable_line
+from balancer.system.text.number_format import count, plural
+from balancer.system.text.printable_text import printable_line
 
 MARGIN = 2
 """Empty columns at the left edge of the screen."""

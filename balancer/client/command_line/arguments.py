@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Any, NoReturn
 
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S
-from balancer.text.printable_text import quoted, short_message
-from balancer.text.units import format_duration_s, parse_duration_s
+from balancer.system.text.printable_text import quoted, short_message
+from balancer.system.text.units import format_duration_s, parse_duration_s
 
 
 class _ClientParser(argparse.ArgumentParser):
@@ -113,7 +113,7 @@ def _is_key_file(path: str) -> bool:
     the client reports the problem and does not connect without encryption."""
     if not os.path.isfile(path):
         return False
-    from balancer.net.keys.key_file import FILE_BYTES_MAX, FORMAT
+    from balancer.protocol.net.keys.key_file import FILE_BYTES_MAX, FORMAT
 
     with suppress(OSError), open(path, "rb") as file:
         # Removing the zero bytes also finds the marker in a file that was saved as UTF-16.

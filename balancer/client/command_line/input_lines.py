@@ -5,7 +5,7 @@ import select
 import sys
 from collections.abc import Callable, Iterator
 
-from balancer.text.text_files import read_lines
+from balancer.system.text.text_files import read_lines
 
 _READ_BYTES = 64 * 1024
 

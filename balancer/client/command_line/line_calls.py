@@ -17,7 +17,7 @@ from balancer.client.command_line.waiting_message import WaitingMessage
 from balancer.client.connection.thread_connection import Waiter
 from balancer.client.map_plan import MapPlan
 from balancer.client.window import IN_FLIGHT_MAX
-from balancer.text.text_files import check_line
+from balancer.system.text.text_files import check_line
 
 INPUT_CHECK_S = 0.02
 """How often an idle input is checked for a new line, while earlier lines await their answers."""

@@ -16,7 +16,7 @@ from balancer.client.command_line.line_calls import send_lines
 from balancer.client.command_line.style import UNSENDABLE, Outcome, Style, reply_details
 from balancer.client.command_line.value_text import accept_any_text
 from balancer.client.command_line.waiting_message import WaitingMessage
-from balancer.text.printable_text import excerpt, printable_line, quoted, short_message
+from balancer.system.text.printable_text import excerpt, printable_line, quoted, short_message
 
 EXIT_FAILED = 1
 _PROMPT = "You: "

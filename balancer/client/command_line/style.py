@@ -6,9 +6,9 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from balancer.client.command_line.value_text import body_text, json_text
-from balancer.text.printable_text import excerpt, printable_block, printable_line
-from balancer.text.text_files import lookalike_hint
-from balancer.wire.reply import Reply
+from balancer.protocol.wire.reply import Reply
+from balancer.system.text.printable_text import excerpt, printable_block, printable_line
+from balancer.system.text.text_files import lookalike_hint
 
 UNSENDABLE = (ValueError, OverflowError, RecursionError)
 """The errors of a request that cannot be parsed or packed."""

@@ -8,9 +8,9 @@ import math
 import sys
 from typing import Any
 
-from balancer.text.printable_text import printable_block
-from balancer.values.payloads import pack_plain, unpack_value
-from balancer.values.unsendable import Unsendable
+from balancer.protocol.values.payloads import pack_plain, unpack_value
+from balancer.protocol.values.unsendable import Unsendable
+from balancer.system.text.printable_text import printable_block
 
 
 def accept_any_text() -> None:

@@ -10,7 +10,7 @@ from typing import Self
 
 from balancer.client.client import Client
 from balancer.client.command_line.addresses import other_addresses
-from balancer.text.printable_text import printable_line
+from balancer.system.text.printable_text import printable_line
 
 SLOW_S = 1.0
 """After this time without an answer, a message says what the command waits for."""

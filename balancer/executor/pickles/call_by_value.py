@@ -24,7 +24,7 @@ from balancer.executor.pickles.initializer_globals import (
 from balancer.executor.pickles.name_or_value import Sender
 from balancer.executor.pickles.pickling import MAIN_NAMES, Deferred
 from balancer.executor.pickles.value_pickler import Reduced, ValuePickler
-from balancer.process.supported_python import assumption
+from balancer.system.process.supported_python import assumption
 
 _PLAIN = (NoneType, bool, int, float, str, bytes, tuple, list, dict, set)
 

@@ -35,7 +35,7 @@ from balancer.executor.pickles.pickling import (
     message_of,
     parts_of,
 )
-from balancer.process.supported_python import assumption
+from balancer.system.process.supported_python import assumption
 
 _KEYS_OF_MAIN = ("init_main_from_name", "init_main_from_path")
 

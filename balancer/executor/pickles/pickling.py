@@ -25,7 +25,7 @@ from types import (
 from typing import Any
 
 from balancer.executor.channel import SMALL_BYTES, Message, SharedFile
-from balancer.process.supported_python import assumption
+from balancer.system.process.supported_python import assumption
 
 with assumption("multiprocessing has no ForkingPickler with a table of its reducers") as check:
     from multiprocessing.reduction import ForkingPickler
@@ -65,7 +65,7 @@ class NamePickler(ForkingPickler):
             return reduce_object(value, self.dispatch_table)
         name = value.__qualname__
         if "<" in name or (value.__module__ in MAIN_NAMES and not self.sender.is_known(value)):
-            from balancer.text.run_and_install_commands import how_to_install
+            from balancer.system.text.run_and_install_commands import how_to_install
 
             raise pickle.PicklingError(
                 f"workers cannot import {name!r}: define it at the top level of a module (in a "

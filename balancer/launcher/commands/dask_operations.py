@@ -13,8 +13,8 @@ from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.worker_starter import WorkerStarter
-from balancer.text.number_format import plural
-from balancer.text.printable_text import quoted
+from balancer.system.text.number_format import plural
+from balancer.system.text.printable_text import quoted
 
 _NO_DRAIN = "workers on Dask cannot be drained: use the command 'scale' or 'restart'"
 

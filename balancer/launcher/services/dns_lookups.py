@@ -8,8 +8,8 @@ import socket
 import threading
 from collections.abc import Callable, Iterable
 
-from balancer.control.channel import Message, encode_message
-from balancer.process import parent_death
+from balancer.protocol.control.channel import Message, encode_message
+from balancer.system.process import parent_death
 
 INTERVAL_S = 1.0
 

@@ -3,10 +3,10 @@
 from collections.abc import Callable
 
 from balancer.config.addresses import check_is_local
-from balancer.control.channel import Message
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
-from balancer.text.number_format import plural
+from balancer.protocol.control.channel import Message
+from balancer.system.text.number_format import plural
 
 
 class DnsProcess(SupervisedProcess[Message, Message]):

@@ -9,9 +9,9 @@ are left out of the restart.
 from collections.abc import Callable
 from time import monotonic
 
-from balancer.control.balancer_protocol import NO_SUPERVISOR, EndpointsRestarted
 from balancer.launcher.context import LauncherContext
-from balancer.process.event_loop import ResettableTimer
+from balancer.protocol.control.balancer_protocol import NO_SUPERVISOR, EndpointsRestarted
+from balancer.system.process.event_loop import ResettableTimer
 
 REPEAT_S = 0.2
 

@@ -6,11 +6,11 @@ from collections import Counter
 from dataclasses import dataclass
 from time import monotonic
 
-from balancer.control.log_events import LogEvent
 from balancer.launcher.context import LauncherContext
-from balancer.process.event_loop import ResettableTimer
-from balancer.text.number_format import plural
-from balancer.text.units import format_duration_s
+from balancer.protocol.control.log_events import LogEvent
+from balancer.system.process.event_loop import ResettableTimer
+from balancer.system.text.number_format import plural
+from balancer.system.text.units import format_duration_s
 
 QUIET_S = 1.0
 """A burst ends when the pool has kept its size for this long, or BURST_MAX_S after it began."""

@@ -41,8 +41,9 @@ Rule 3: only a SUPERVISED slot has a current process. A VACANT or FAILED slot st
 instead, and keeps its state while that successor is starting.
 
 Two things are not states of a slot. What its process is doing, such as being busy, is known to the
-balancer (``core/pools/worker_states.py``). The end of the cluster concerns all slots at once, so
-``WorkerSupervisor`` records it. Each slot keeps its state during the shutdown, for the status.
+balancer (``router/core/pools/worker_states.py``). The end of the cluster concerns all slots at
+once, so ``WorkerSupervisor`` records it. Each slot keeps its state during the shutdown, for the
+status.
 """
 
 from enum import Enum, auto

@@ -11,8 +11,13 @@ import contextlib
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
-from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
-from balancer.control.queries import NotRunning, connect
+from balancer.protocol.control.channel import (
+    LINE_BYTES_MAX,
+    Message,
+    decode_message,
+    encode_message,
+)
+from balancer.protocol.control.queries import NotRunning, connect
 
 POLL_INTERVAL_S = 1.0
 POLL_INTERVAL_MIN_S = 0.2

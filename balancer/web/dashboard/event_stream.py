@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Iterable
 from dataclasses import asdict
 from typing import Any
 
-from balancer.control.channel import Message
-from balancer.control.log_events import RecentEvents
-from balancer.control.readiness import why_not_ready
+from balancer.protocol.control.channel import Message
+from balancer.protocol.control.log_events import RecentEvents
+from balancer.protocol.control.readiness import why_not_ready
 from balancer.web.dashboard.cluster_watcher import Watcher
 from balancer.web.dashboard.recent_history import FEED_MAX, RecentHistory
 

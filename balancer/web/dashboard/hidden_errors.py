@@ -5,8 +5,8 @@ Many messages can quote an exception, such as those about a failed start, a refu
 replaced worker. So the message of an event is hidden unless its kind is known to be harmless.
 """
 
-from balancer.control.channel import Message
-from balancer.control.log_events import HARMLESS_EVENTS
+from balancer.protocol.control.channel import Message
+from balancer.protocol.control.log_events import HARMLESS_EVENTS
 
 SEE_LOG = "see the log"
 _TEXTS_OF_WORKER = ("why", "last_death")

@@ -18,9 +18,9 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.registry import Collector
 
-from balancer.control.histogram import LIMITS_S, from_json
-from balancer.core.vocabulary import STATUS, AttemptFailure
-from balancer.process.restart_policy import RestartCause
+from balancer.protocol.control.histogram import LIMITS_S, from_json
+from balancer.protocol.vocabulary import STATUS, AttemptFailure
+from balancer.system.process.restart_policy import RestartCause
 
 BUCKETS = tuple(
     number

@@ -14,8 +14,8 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response, Strea
 from starlette.routing import Route, Router
 from starlette.types import ASGIApp
 
-from balancer.control.channel import Message
-from balancer.control.readiness import IN_ROTATION, why_not_ready
+from balancer.protocol.control.channel import Message
+from balancer.protocol.control.readiness import IN_ROTATION, why_not_ready
 from balancer.web.access import Access
 from balancer.web.address import is_local
 from balancer.web.connection_limits import HttpServer, LimitedProtocol

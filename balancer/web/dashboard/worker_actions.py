@@ -12,8 +12,8 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
-from balancer.control.channel import Message
-from balancer.control.queries import NotRunning
+from balancer.protocol.control.channel import Message
+from balancer.protocol.control.queries import NotRunning
 from balancer.web.dashboard.public_fields import escaped_text
 from balancer.web.guards import is_sent_by_our_page
 

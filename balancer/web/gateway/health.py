@@ -5,8 +5,8 @@ only if the application returns 404."""
 import asyncio
 from time import monotonic
 
-from balancer.control.queries import NotRunning, ask
-from balancer.control.readiness import why_not_ready
+from balancer.protocol.control.queries import NotRunning, ask
+from balancer.protocol.control.readiness import why_not_ready
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.http_exchange import HttpExchange, Response, text_response
 

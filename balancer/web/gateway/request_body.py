@@ -4,8 +4,8 @@ into a temporary file, and any other body into memory."""
 from io import BytesIO
 from typing import Protocol
 
-from balancer.text.advice import WhereToSet
-from balancer.text.units import format_size_bytes
+from balancer.system.text.advice import WhereToSet
+from balancer.system.text.units import format_size_bytes
 from balancer.web.access import WarningLog
 from balancer.web.gateway.http_response import RETRY_SOON, Refusal
 from balancer.web.gateway.large_bodies.temporary_files import BodyFile, TemporaryFiles

@@ -15,8 +15,13 @@ from contextlib import closing
 from typing import Any, BinaryIO
 
 from balancer.errors.handler import BadRequest, Decline
-from balancer.net.send_errors import is_peer_gone
-from balancer.wire.http_messages import FILE_ANSWER, FILE_QUESTION, FILES_SOCKET, HttpRequest
+from balancer.protocol.net.send_errors import is_peer_gone
+from balancer.protocol.wire.http_messages import (
+    FILE_ANSWER,
+    FILE_QUESTION,
+    FILES_SOCKET,
+    HttpRequest,
+)
 
 BUFFER_BYTES = 64 * 1024
 SOCKET_WAIT_S, RETRY_S = 5.0, 0.05

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TYPE_CHECKING
 
-from balancer.wire.worker_messages import END_REPLY
+from balancer.protocol.wire.worker_messages import END_REPLY
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.current_request import current_request
 from balancer.worker.logs.error_log import log_error

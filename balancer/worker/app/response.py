@@ -5,7 +5,7 @@ import re
 from collections import deque
 from functools import lru_cache
 
-from balancer.wire.http_messages import Headers
+from balancer.protocol.wire.http_messages import Headers
 
 _FRAMING_BYTES = 16
 """The most bytes that msgpack adds around one header, or around the status and the body. It is used

@@ -7,7 +7,7 @@ import os
 from collections.abc import Sequence
 from contextlib import closing, suppress
 
-from balancer.wire.http_messages import FileRange, HttpRequest
+from balancer.protocol.wire.http_messages import FileRange, HttpRequest
 from balancer.worker.app.request_body import BUFFER_BYTES, ask_for_file
 
 MESSAGE_BYTES_MAX = 256 * 1024

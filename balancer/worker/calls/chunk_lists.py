@@ -6,11 +6,11 @@ from functools import partial
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
-from balancer.text.error_words import MAX_BODY
-from balancer.values.chunked_items import ItemPacker
-from balancer.values.unsendable import Unsendable
-from balancer.wire import worker_messages
-from balancer.wire.task import Task
+from balancer.protocol.values.chunked_items import ItemPacker
+from balancer.protocol.values.unsendable import Unsendable
+from balancer.protocol.wire import worker_messages
+from balancer.protocol.wire.task import Task
+from balancer.system.text.error_words import MAX_BODY
 from balancer.worker.calls.decoding import TaskRefused
 from balancer.worker.calls.replies import (
     current_for,

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import Any
 
-from balancer.wire.worker_messages import END_REPLY
+from balancer.protocol.wire.worker_messages import END_REPLY
 from balancer.worker.calls.streams import reply_with_chunk
 from balancer.worker.handler import Handler
 from balancer.worker.lanes.lane import Lane

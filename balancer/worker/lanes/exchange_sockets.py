@@ -3,9 +3,9 @@
 from _thread import RLock
 from typing import Generic
 
-from balancer.wire.task import Task
+from balancer.protocol.wire.task import Task
 from balancer.worker.lanes.lane import Lane
-from balancer.worker.lanes.router import Router
+from balancer.worker.lanes.lane_server import LaneServer
 from balancer.worker.streaming.flush_thread import Ticker
 from balancer.worker.streaming.inbox_sockets import AnyExchange
 from balancer.worker.streaming.turns import Turns
@@ -14,13 +14,13 @@ from balancer.worker.streaming.turns import Turns
 class Flusher:
     """Sends the waiting output of all lanes from a thread, since the event loop may be blocked."""
 
-    def __init__(self, router: Router) -> None:
+    def __init__(self, server: LaneServer) -> None:
         self.exchanges: set[Turns] = set()
         self.ticker = Ticker(self._tick)
-        self._router = router
+        self._server = server
 
     def _tick(self) -> bool:
-        self._router.read_ahead()
+        self._server.read_ahead()
         for exchange in self.exchanges.copy():
             # Never block on the lock: a request's thread holds it while it waits for a slow client.
             if exchange.lock.acquire(blocking=False):

@@ -9,7 +9,7 @@ from contextvars import Context
 from functools import partial
 from types import BuiltinMethodType, FrameType, FunctionType
 
-from balancer.process.threads.stacks import Stack, variables_of
+from balancer.system.process.threads.stacks import Stack, variables_of
 
 OUTER_FRAMES = 4
 """How many of a thread's outermost frames are searched for a context that the user's code has

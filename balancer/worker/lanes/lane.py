@@ -1,7 +1,7 @@
 """A *lane*: one request of a worker with ``--concurrency``, from its arrival to the last reply.
 
-The *router* reads the worker's sockets on the event loop, and opens a lane for each request. The
-request itself runs in an asyncio task or in a thread, and uses its lane to receive and to send.
+The *lane server* reads the worker's sockets on the event loop, and opens a lane for each request.
+The request itself runs in an asyncio task or in a thread, and uses its lane to receive and to send.
 """
 
 import asyncio
@@ -13,8 +13,8 @@ from queue import Empty, SimpleQueue
 from time import monotonic
 from typing import NamedTuple, Protocol
 
-from balancer.wire import worker_messages
-from balancer.wire.task import Task
+from balancer.protocol.wire import worker_messages
+from balancer.protocol.wire.task import Task
 from balancer.worker.calls.replies import current_for
 from balancer.worker.current_request import Current, own_request, owned_by
 from balancer.worker.lifetime.handler_forks import exit_if_forked
@@ -40,7 +40,8 @@ class Address(NamedTuple):
 
 
 class Owner(Protocol):
-    """What a lane needs of its router. Only the thread of the event loop may call ``finish``."""
+    """What a lane needs of its lane server. Only the thread of the event loop may call
+    ``finish``."""
 
     def send(self, address: Address, reply: list[bytes]) -> None: ...
     def report_length(self, lane: "Lane") -> None: ...
@@ -76,8 +77,8 @@ class Lane(TempDirOwner):
         self.on_silence: Callable[[bool], object] = _nothing
         """A callback for a request that has sent nothing for a while. It may send the balancer a
         message, whose answer tells whether the client is still there. From the time ``silent_at``
-        on, the router calls it periodically with False. The router calls it with True when the
-        balancer hints that the request may have ended, as when its client has left."""
+        on, the lane server calls it periodically with False. The lane server calls it with True
+        when the balancer hints that the request may have ended, as when its client has left."""
         self.silent_at = math.inf
         self.on_cancel: Callable[[bool], object] = _nothing
         """A callback that stops the request's task, if that is possible, when the lane is
@@ -97,7 +98,8 @@ class Lane(TempDirOwner):
         remaining_s = self.task.remaining_s
         return math.inf if remaining_s is None else self.began_at + remaining_s
 
-    # --- for the router ---------------------------------------------------------------------------
+    # --- for the lane server
+    # ---------------------------------------------------------------------------
 
     def deliver(self, message: Task | None) -> None:
         """Queue a message from the balancer for this request, and wake the code that waits for it.
@@ -198,8 +200,9 @@ class Lane(TempDirOwner):
 
     def finish(self, reply: list[bytes] | None) -> None:
         """Send the last reply, and free the lane. If ``reply`` is None but the balancer still waits
-        for a reply, the router makes one up. If the request was cancelled and a thread still works
-        for it, the reply is sent and the lane is freed only after that thread has finished."""
+        for a reply, the lane server makes one up. If the request was cancelled and a thread still
+        works for it, the reply is sent and the lane is freed only after that thread has
+        finished."""
         exit_if_forked()
         if self.has_work_left():
             self._loop.call_later(WORK_CHECK_S, self.finish, reply)

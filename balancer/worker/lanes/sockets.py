@@ -11,9 +11,9 @@ from time import monotonic
 
 import zmq
 
-from balancer.wire import lane_messages
-from balancer.wire.encoding import Blob
-from balancer.wire.worker_messages import CLEANUP_TIMEOUT_S
+from balancer.protocol.wire import lane_messages
+from balancer.protocol.wire.encoding import Blob
+from balancer.protocol.wire.worker_messages import CLEANUP_TIMEOUT_S
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lifetime.balancer_orders import BalancerOrders
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest

@@ -4,7 +4,7 @@ crash shows the thread that has crashed."""
 import faulthandler
 from traceback import StackSummary
 
-from balancer.process.threads.stacks import Stack
+from balancer.system.process.threads.stacks import Stack
 from balancer.worker import stack_output
 from balancer.worker.async_handlers import FRAMES_PRINTED_MAX
 from balancer.worker.logs.error_log import log_error

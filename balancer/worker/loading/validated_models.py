@@ -12,13 +12,13 @@ from typing import Any
 import pydantic
 from pydantic_core import SchemaValidator
 
-from balancer.text.printable_text import excerpt
-from balancer.values.classes import has_fields, module_of, short_name
-from balancer.values.models import nodes_of, own_values
-from balancer.values.payloads import is_same, pack_value
-from balancer.values.rows import checked
-from balancer.values.writer import Writer
-from balancer.wire.encoding import WireError
+from balancer.protocol.values.classes import has_fields, module_of, short_name
+from balancer.protocol.values.models import nodes_of, own_values
+from balancer.protocol.values.payloads import is_same, pack_value
+from balancer.protocol.values.rows import checked
+from balancer.protocol.values.writer import Writer
+from balancer.protocol.wire.encoding import WireError
+from balancer.system.text.printable_text import excerpt
 
 CONFIG = pydantic.ConfigDict(arbitrary_types_allowed=True)
 """The configuration for pydantic. It allows annotations with classes that pydantic does not know,

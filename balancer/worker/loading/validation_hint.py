@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import is_dataclass
 from typing import Any, get_args, get_origin
 
-from balancer.values.registry import by_class
+from balancer.protocol.values.registry import by_class
 from balancer.worker.loading.annotations import is_model, names_of, resolve
 from balancer.worker.loading.parameters import signature_of
 

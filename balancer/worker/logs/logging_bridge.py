@@ -21,8 +21,8 @@ import sys
 from contextlib import suppress
 from typing import Any
 
-from balancer.process.output_records import OutputRecord, bounded, json_object_in
-from balancer.text.printable_text import printable_block
+from balancer.system.process.output_records import OutputRecord, bounded, json_object_in
+from balancer.system.text.printable_text import printable_block
 from balancer.worker.logs import records_to_parent
 from balancer.worker.logs.exception_text import format_traceback
 

@@ -8,8 +8,8 @@ import sys
 import threading
 from collections.abc import Callable
 
-from balancer.process.output_records import OutputRecord, encode_record
-from balancer.process.worker_protocol import LOG_FILES_VARIABLE
+from balancer.system.process.output_records import OutputRecord, encode_record
+from balancer.system.process.worker_protocol import LOG_FILES_VARIABLE
 from balancer.worker.logs.exception_text import format_traceback
 
 STDERR = 2

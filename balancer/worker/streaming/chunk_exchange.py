@@ -1,18 +1,19 @@
 """Send what a generator yields: the exchange of a function's stream.
 
 A *step* is the generator's work up to its next ``yield``, and a *chunk* is what it yields, packed.
-If the client reads *bundles* (``wire/bundles.py``), the generator runs ahead of it, and the chunks
-that are unsent travel in one message. For any other client, each step waits for the client's
-request. Only those requests tell which kind the client is, so the second step always waits.
+If the client reads *bundles* (``protocol/wire/bundles.py``), the generator runs ahead of it, and
+the chunks that are unsent travel in one message. For any other client, each step waits for the
+client's request. Only those requests tell which kind the client is, so the second step always
+waits.
 """
 
 from collections import deque
 from collections.abc import Callable
 from time import monotonic
 
-from balancer.wire import bundles
-from balancer.wire.task import Task
-from balancer.wire.worker_messages import CHUNK_HEADER, END_REPLY
+from balancer.protocol.wire import bundles
+from balancer.protocol.wire.task import Task
+from balancer.protocol.wire.worker_messages import CHUNK_HEADER, END_REPLY
 from balancer.worker.calls.streams import Steps
 from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS

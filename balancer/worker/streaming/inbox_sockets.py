@@ -4,9 +4,9 @@ from _thread import RLock
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from balancer.wire import worker_messages
-from balancer.wire.encoding import Blob
-from balancer.wire.task import Task
+from balancer.protocol.wire import worker_messages
+from balancer.protocol.wire.encoding import Blob
+from balancer.protocol.wire.task import Task
 from balancer.worker.current_request import current_request
 from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.lifetime.stop_signal import StopSignal

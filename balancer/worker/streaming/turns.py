@@ -24,8 +24,8 @@ from enum import StrEnum
 from time import monotonic
 from typing import Protocol
 
-from balancer.wire import worker_messages
-from balancer.wire.task import Task
+from balancer.protocol.wire import worker_messages
+from balancer.protocol.wire.task import Task
 
 RECEIVE_INTERVAL_S = 0.001
 """While the worker waits for the balancer's answer to a chunk, user code may produce many small

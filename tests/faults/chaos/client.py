@@ -21,7 +21,7 @@ import msgpack
 import zmq
 
 from balancer.client import AsyncClient, Client
-from balancer.wire.reply import Reply, Try
+from balancer.protocol.wire.reply import Reply, Try
 from tests.faults.chaos import request_kinds
 from tests.faults.chaos.pauses import CHECK_INTERVAL_S, Pauses
 from tests.faults.chaos.raw_connection import RawConnection

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from balancer.control.runtime_directory import path_of
+from balancer.protocol.control.runtime_directory import path_of
 from tests.faults.chaos import overlaps, request_kinds
 from tests.faults.chaos.checks import Violation, violations
 from tests.faults.chaos.configuration import BY_HAND, ONE_AT_A_TIME, WORKERS, Jobs

@@ -46,8 +46,8 @@ _GIVE_UP = (
 """For a bug that loses replies: every kind of client gives up before the run stops waiting."""
 _JOBS = "tests/faults/chaos/jobs.py"
 _RELOADING = "tests/faults/chaos/reloading.py"
-_FAILOVER = "balancer/core/outcomes/failover.py"
-_FRONTEND = "balancer/server/clients/frontend.py"
+_FAILOVER = "balancer/router/core/outcomes/failover.py"
+_FRONTEND = "balancer/router/clients/frontend.py"
 
 SABOTAGES: dict[str, Sabotage] = {
     "two-replies": Sabotage(
@@ -104,7 +104,7 @@ SABOTAGES: dict[str, Sabotage] = {
                 "tests/faults/chaos/request_kinds.py", "0.005, dice.random() < 0.3", "0.005, True"
             ),
             Edit(
-                "balancer/core/requests/failed_attempts.py",
+                "balancer/router/core/requests/failed_attempts.py",
                 "request.arrival.once and failure not in SAFE_FOR_ONCE",
                 "False",
             ),
@@ -129,7 +129,7 @@ SABOTAGES: dict[str, Sabotage] = {
         "crash,hang",
         (
             Edit(
-                "balancer/wire/reply_encoding.py",
+                "balancer/router/clients/reply_encoding.py",
                 '"may_have_run": refuse.may_have_run',
                 '"may_have_run": False',
             ),
@@ -140,7 +140,7 @@ SABOTAGES: dict[str, Sabotage] = {
         "empty",
         (
             Edit(
-                "balancer/core/requests/requests.py",
+                "balancer/router/core/requests/requests.py",
                 "        deadline = limits.deadline(now, event.timeout_s)\n",
                 "        deadline = limits.deadline(now, event.timeout_s) + 2.0\n",
             ),
@@ -213,7 +213,10 @@ SABOTAGES: dict[str, Sabotage] = {
     "never-restarted": Sabotage(
         "C11",
         "kill",
-        (Edit("balancer/process/restart_policy.py", "return 0.0", "return 3600.0"), _IMPATIENT),
+        (
+            Edit("balancer/system/process/restart_policy.py", "return 0.0", "return 3600.0"),
+            _IMPATIENT,
+        ),
     ),
     "never-dialed-again": Sabotage(
         "C11",
@@ -245,7 +248,7 @@ SABOTAGES: dict[str, Sabotage] = {
     "files-left": Sabotage(
         "C12",
         "empty",
-        (Edit("balancer/control/runtime_directory.py", "self.path.rmdir()", "pass"),),
+        (Edit("balancer/protocol/control/runtime_directory.py", "self.path.rmdir()", "pass"),),
     ),
     "hangup-unheard": Sabotage(
         "C13",

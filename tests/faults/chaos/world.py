@@ -15,9 +15,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from balancer.client import AsyncClient
-from balancer.control.queries import NotRunning, ask
-from balancer.control.runtime_directory import path_of
-from balancer.wire.reply import Reply
+from balancer.protocol.control.queries import NotRunning, ask
+from balancer.protocol.control.runtime_directory import path_of
+from balancer.protocol.wire.reply import Reply
 from tests.faults.chaos.checks import Violation
 from tests.faults.chaos.client import Recorder, send
 from tests.faults.chaos.configuration import (
@@ -100,7 +100,7 @@ class ChaosCluster(LaunchedCluster):
 
     def balancer(self) -> int | None:
         """None while there is none, or none that runs by itself yet."""
-        return next(iter(children_of(self.launcher.pid, "balancer.server")), None)
+        return next(iter(children_of(self.launcher.pid, "balancer.router")), None)
 
 
 class World:

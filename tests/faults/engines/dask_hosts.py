@@ -14,8 +14,8 @@ from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
 
-from balancer.control.queries import ask
-from balancer.control.readiness import IN_ROTATION
+from balancer.protocol.control.queries import ask
+from balancer.protocol.control.readiness import IN_ROTATION
 from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.stream import TIMEOUTS, stream
 from tests.support.handlers import jobs

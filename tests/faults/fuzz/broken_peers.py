@@ -9,9 +9,9 @@ import msgpack
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from balancer.net.keys.curve import new_secret, protect_client, public_key
-from balancer.wire.zmtp.curve_handshake import GREETING
-from balancer.wire.zmtp.zmtp_frames import COMMAND, MORE, encode_head
+from balancer.protocol.net.keys.curve import new_secret, protect_client, public_key
+from balancer.protocol.wire.zmtp.curve_handshake import GREETING
+from balancer.protocol.wire.zmtp.zmtp_frames import COMMAND, MORE, encode_head
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.damage import cut, damage_bytes, damage_message
 from tests.faults.fuzz.jobs import FORBIDDEN

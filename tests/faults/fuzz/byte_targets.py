@@ -4,9 +4,9 @@ from contextlib import suppress
 from io import BytesIO
 from unicodedata import category
 
-from balancer.wire.encoding import LARGE_BYTES, WireError
-from balancer.wire.zmtp.curve_handshake import check_opening, command_names
-from balancer.wire.zmtp.worker_handshake import examine
+from balancer.protocol.wire.encoding import LARGE_BYTES, WireError
+from balancer.protocol.wire.zmtp.curve_handshake import check_opening, command_names
+from balancer.protocol.wire.zmtp.worker_handshake import examine
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.damage import damage_bytes
 

@@ -19,7 +19,7 @@ from random import Random
 import numpy
 
 from balancer.client import Client
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.broken_peers import KINDS, BrokenPeers
 from tests.faults.fuzz.jobs import FORBIDDEN

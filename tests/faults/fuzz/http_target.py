@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from balancer.text.advice import as_flag
+from balancer.system.text.advice import as_flag
 from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.function_requests import _pack
 from balancer.web.gateway.http_request import read_body, read_options

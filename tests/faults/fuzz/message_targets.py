@@ -3,17 +3,18 @@
 import math
 import re
 
-from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from balancer.errors import error_for
-from balancer.values.payloads import unpack_value
-from balancer.wire import worker_messages, worker_reply
-from balancer.wire.client_request import Unreadable, decode_request
-from balancer.wire.encoding import WireError
-from balancer.wire.reply import decode_reply, read_welcome
-from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
-from balancer.wire.request_names import suffix_for
-from balancer.wire.task import Task
-from balancer.wire.worker_messages import continues_stream, time_limit_s
+from balancer.protocol.values.payloads import unpack_value
+from balancer.protocol.vocabulary import Outcome, WorkerId, WorkerReply
+from balancer.protocol.wire import worker_messages, worker_reply
+from balancer.protocol.wire.client_request import Unreadable, decode_request
+from balancer.protocol.wire.encoding import WireError
+from balancer.protocol.wire.reply import decode_reply, read_welcome
+from balancer.protocol.wire.request_names import suffix_for
+from balancer.protocol.wire.task import Task
+from balancer.protocol.wire.worker_messages import continues_stream, time_limit_s
+from balancer.router.clients.reply_encoding import encode_answer, encode_welcome, shorten
+from balancer.router.links import pongs
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.damage import damage_frame, damage_message
 
@@ -63,7 +64,7 @@ def _read_task(dice):
 def _read_worker_reply(dice):
     """Check that the client can read each answer that the balancer accepts."""
     frames = damage_message(dice, samples.worker_reply(dice))
-    worker_reply.decode_pong(WorkerId("a", 1), frames)
+    pongs.decode_pong(WorkerId("a", 1), frames)
     worker_reply.decode_took_s(frames)
     single = worker_reply.decode_worker_reply(frames, BODY_BYTES_MAX, False)
     batch, _ = worker_reply.decode_batch_reply(frames, 2, BODY_BYTES_MAX, False)

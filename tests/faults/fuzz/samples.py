@@ -4,12 +4,12 @@ from functools import cache
 
 from msgpack import packb
 
-from balancer.values.payloads import pack_value
-from balancer.wire import worker_messages
-from balancer.wire.client_request import encode_header
-from balancer.wire.task import Task
-from balancer.wire.zmtp import curve_handshake, zmtp_frames
-from balancer.wire.zmtp.zmtp_frames import encode_command
+from balancer.protocol.values.payloads import pack_value
+from balancer.protocol.wire import worker_messages
+from balancer.protocol.wire.client_request import encode_header
+from balancer.protocol.wire.task import Task
+from balancer.protocol.wire.zmtp import curve_handshake, zmtp_frames
+from balancer.protocol.wire.zmtp.zmtp_frames import encode_command
 
 SIGNATURE = zmtp_frames.GREETING[:10]
 CURVE_OPENING = curve_handshake.GREETING + encode_command(b"HELLO", b"\x01" + bytes(193))

@@ -7,8 +7,8 @@ from contextlib import contextmanager, suppress
 
 from zmq.utils import z85
 
-from balancer.net.keys.curve import public_key
-from balancer.net.keys.key_file import read_secrets
+from balancer.protocol.net.keys.curve import public_key
+from balancer.protocol.net.keys.key_file import read_secrets
 from tests.faults.hosts.load import TEXT
 from tests.faults.hosts.site import Worker, start_workers
 from tests.faults.hosts.verdict import Effect

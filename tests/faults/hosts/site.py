@@ -7,7 +7,7 @@ import time
 from collections import Counter
 from contextlib import contextmanager
 
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.cluster import LaunchedCluster
 from tests.support.machines.key_files import write_keys
 from tests.support.waiting import PATIENCE_S, wait_until

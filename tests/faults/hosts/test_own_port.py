@@ -4,7 +4,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from balancer.net.listener import listen_tcp
+from balancer.protocol.net.listener import listen_tcp
 from tests.support.cluster import LaunchedCluster
 from tests.support.machines.source_ports import PORT, few_source_ports, wait_for_tries
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
 
-from balancer.core.dispatcher import Dispatcher
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.mutants.table import Mutant
 from tests.faults.simulation.campaign import collect_garbage_rarely
 from tests.faults.simulation.records.records import Violation
@@ -21,16 +21,8 @@ from tests.faults.simulation.watchdog import Stuck
 from tests.faults.simulation.worlds.lanes import play_lanes
 from tests.faults.simulation.worlds.ranges import play_ranges
 
-_CORE = Path(__file__).resolve().parents[3] / "balancer" / "core"
-_SHARED = {
-    "vocabulary.py",
-    "events.py",
-    "timer_events.py",
-    "actions.py",
-    "default_limits.py",
-    "pool_settings.py",
-    "fast_dataclass.py",
-}
+_CORE = Path(__file__).resolve().parents[3] / "balancer" / "router" / "core"
+_SHARED = {"events.py", "timer_events.py", "actions.py"}
 """The simulation and the core must use the same classes of these files, so they are not copied."""
 _ROUNDS_MAX = 100_000
 """A loop of the core needs a round for each request or timer at most."""
@@ -106,8 +98,8 @@ def planted(mutant: Mutant) -> type[Dispatcher]:
     modules: dict[str, ModuleType] = {}
 
     def import_copy(name: str, *arguments: Any) -> ModuleType:
-        file = name.removeprefix("balancer.core.").replace(".", "/") + ".py"
-        if not name.startswith("balancer.core.") or file in _SHARED:
+        file = name.removeprefix("balancer.router.core.").replace(".", "/") + ".py"
+        if not name.startswith("balancer.router.core.") or file in _SHARED:
             return __import__(name, *arguments)
         if file not in modules:
             module = modules[file] = ModuleType(name)
@@ -117,7 +109,7 @@ def planted(mutant: Mutant) -> type[Dispatcher]:
         return modules[file]
 
     own_builtins = vars(builtins) | {"__import__": import_copy, "bounded_rounds": _bounded_rounds}
-    core: type[Dispatcher] = import_copy("balancer.core.dispatcher").Dispatcher
+    core: type[Dispatcher] = import_copy("balancer.router.core.dispatcher").Dispatcher
     if mutant.file not in modules:
         raise DoesNotApply(f"the dispatcher does not import {mutant.file}")
     return core

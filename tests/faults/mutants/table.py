@@ -22,7 +22,7 @@ from tests.faults.mutants.table_of_workers import WORKERS
 class Mutant:
     name: str
     file: str
-    """The file to change, relative to ``balancer/core``."""
+    """The file to change, relative to ``balancer/router/core``."""
     old: str
     """The text to replace. It must occur in the file exactly once."""
     new: str

@@ -6,8 +6,8 @@ from tests.faults.mutants.planting import planted
 from tests.faults.mutants.table import Mutant
 from tests.faults.mutants.table_of_ranges import RARE_IN_RANGES
 from tests.support.core import story
-from tests.unit.core.scheduling import test_own_process
-from tests.unit.core.transcripts.transcript import play, transcripts
+from tests.unit.router.core.scheduling import test_own_process
+from tests.unit.router.core.transcripts.transcript import play, transcripts
 
 MUTANTS = [
     Mutant(name, file, old, new)

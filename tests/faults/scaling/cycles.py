@@ -16,8 +16,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from balancer.client import Client
-from balancer.control.runtime_directory import path_of
-from balancer.wire.reply import Reply
+from balancer.protocol.control.runtime_directory import path_of
+from balancer.protocol.wire.reply import Reply
 from tests.faults.scaling.cycle_jobs import DIRECTORY_VARIABLE, LEDGER, SPRUNG
 from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import (
@@ -240,7 +240,7 @@ class Holdings:
     @staticmethod
     def of(cluster: LaunchedCluster) -> "Holdings":
         launcher = cluster.launcher.pid
-        (balancer,) = children_of(launcher, "balancer.server")
+        (balancer,) = children_of(launcher, "balancer.router")
         (template,) = templates_of(launcher)
         pids = {"launcher": launcher, "balancer": balancer, "template": template}
         sizes = {name: size_of(pid) for name, pid in pids.items()}

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any
 
 from balancer.client import Client
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.cluster import LaunchedCluster
 from tests.support.load import Load
 from tests.support.waiting import PATIENCE_S

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.cluster import LaunchedCluster
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -16,7 +16,7 @@ from functools import partial
 from itertools import groupby
 
 from balancer import Cluster
-from balancer.net.keys.key_file import create_key_file
+from balancer.protocol.net.keys.key_file import create_key_file
 from tests.faults.shortages.runs import (
     RESOURCES,
     Limit,

@@ -1,8 +1,8 @@
 """A simulated cluster around the real core, in virtual time, which searches for broken promises.
 
-The core (``balancer/core``) takes events and returns actions. The simulation plays everything else:
-clients, workers, the launcher, and their faults. One such cluster is a *world*. A seed decides all
-that happens in a world, so every failure can be replayed.
+The core (``balancer/router/core``) takes events and returns actions. The simulation plays
+everything else: clients, workers, the launcher, and their faults. One such cluster is a *world*. A
+seed decides all that happens in a world, so every failure can be replayed.
 
 A *step* is one call of the core. Either the core gets an event, or it is asked to handle the timers
 that are due; the second kind of step is written as the event None. After each step, the checks

@@ -7,10 +7,18 @@ that no planted bug of ``tests/faults/mutants`` repeats.
 from collections.abc import Callable
 from dataclasses import replace
 
-from balancer.core.actions import Action, Answer, AttemptFailed, Forward, ForwardBatch, Kill, Refuse
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import BatchReplied, Event, ReplyArrived, WorkerLost, WorkerReady
-from balancer.core.vocabulary import Outcome
+from balancer.protocol.vocabulary import Outcome
+from balancer.router.core.actions import (
+    Action,
+    Answer,
+    AttemptFailed,
+    Forward,
+    ForwardBatch,
+    Kill,
+    Refuse,
+)
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import BatchReplied, Event, ReplyArrived, WorkerLost, WorkerReady
 
 
 def deaf_to(*events: type[Event]) -> type[Dispatcher]:

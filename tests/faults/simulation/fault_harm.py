@@ -6,8 +6,8 @@ Each check plays the load of a seed, and returns the requests that were harmed.
 from dataclasses import replace
 from random import Random
 
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.pool_settings import Policy
+from balancer.protocol.pool_settings import Policy
+from balancer.router.core.dispatcher import Dispatcher
 from tests.support.core.faulty_traffic import BLOCK_NOTICED_S, Call, FaultyTraffic, Kind, Setup
 from tests.support.core.traffic import Job, Traffic, arrivals
 

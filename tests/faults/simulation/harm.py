@@ -23,8 +23,8 @@ from itertools import count, takewhile
 from random import Random
 from statistics import mean
 
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.pool_settings import Policy
+from balancer.protocol.pool_settings import Policy
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.mutants.planting import planted
 from tests.faults.mutants.table import Mutant
 from tests.faults.simulation import fault_harm, item_harm

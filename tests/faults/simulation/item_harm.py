@@ -7,8 +7,8 @@ from dataclasses import replace
 from math import exp, log
 from random import Random
 
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
+from balancer.protocol.default_limits import Limits
+from balancer.router.core.dispatcher import Dispatcher
 from tests.support.core.faulty_traffic import Call, FaultyTraffic, Kind, Setup
 
 _SHORTEST_S, _LONGEST_S = 0.001, Limits().try_timeout_s * 0.9999

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import fields
 
-from balancer.core import events as ev
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Event
-from balancer.core.vocabulary import Batching, WorkerId
+from balancer.protocol.vocabulary import Batching, WorkerId
+from balancer.router.core import events as ev
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import Event
 from tests.faults.simulation.shrinking import RUNS_MAX, Cost, Shrinker
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.tape import Recording, Tape, to_text

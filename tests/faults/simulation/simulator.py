@@ -16,10 +16,10 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from random import Random
 
-from balancer.core.actions import Action, Hedge, Refuse
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import DrainStarted, Event, RequestArrived, RequestsArrived
-from balancer.core.vocabulary import AttemptFailure, Reason
+from balancer.protocol.vocabulary import AttemptFailure, Reason
+from balancer.router.core.actions import Action, Hedge, Refuse
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import DrainStarted, Event, RequestArrived, RequestsArrived
 from tests.faults.simulation.checks.checkers import Checkers, Rest
 from tests.faults.simulation.checks.range_checks import RangeWatch
 from tests.faults.simulation.checks.run_checks import RunWatch

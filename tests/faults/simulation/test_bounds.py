@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from balancer.core.dispatcher import Dispatcher
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.simulation import __main__ as command
 from tests.faults.simulation import campaign, simulator, watchdog
 from tests.faults.simulation.campaign import Tally, play_batch

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from balancer.core.actions import Forget, Kill
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import RequestCancelled
+from balancer.router.core.actions import Forget, Kill
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import RequestCancelled
 from tests.faults.simulation.broken_cores import deaf_to, without
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.worlds.cancelling import play_cancelling

@@ -9,11 +9,11 @@ from itertools import count
 
 import pytest
 
-from balancer.core import events as ev
-from balancer.core.actions import Answer, Forward, Kill, Refuse
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.vocabulary import Outcome, WorkerId, WorkerReply
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Answer, Forward, Kill, Refuse
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.mutants.planting import planted
 from tests.faults.mutants.table import Mutant
 from tests.faults.simulation.worlds.worlds import play

@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
-from balancer.core.actions import Answer, Refuse
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
+from balancer.protocol.default_limits import Limits
+from balancer.router.core.actions import Answer, Refuse
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.simulation import simulator
 from tests.faults.simulation.tape import Tape
 from tests.faults.simulation.worlds import worlds

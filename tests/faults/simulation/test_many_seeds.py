@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from balancer.core.vocabulary import Reason
+from balancer.protocol.vocabulary import Reason
 from tests.faults.simulation import campaign
 from tests.faults.simulation.__main__ import main
 from tests.faults.simulation.simulator import Result, play

@@ -4,12 +4,12 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
-from balancer.core.actions import Answer, AttemptFailed, Forward, Refuse
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import ReplyArrived
-from balancer.core.pool_settings import Policy, PoolSettings
-from balancer.core.vocabulary import AttemptFailure, Batching
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.pool_settings import Policy, PoolSettings
+from balancer.protocol.vocabulary import AttemptFailure, Batching
+from balancer.router.core.actions import Answer, AttemptFailed, Forward, Refuse
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import ReplyArrived
 from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.simulator import Simulation
 from tests.faults.simulation.tape import Tape

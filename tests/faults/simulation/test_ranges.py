@@ -1,7 +1,7 @@
 """Simulated clusters whose pools have ranges. ``tests/faults/mutants`` has the proof that their
 checks notice mistakes."""
 
-from balancer.core.actions import AskIdle, StartWorker, StopWorker
+from balancer.router.core.actions import AskIdle, StartWorker, StopWorker
 from tests.faults.simulation.worlds import worlds
 from tests.faults.simulation.worlds.range_launcher import RangeFault
 from tests.faults.simulation.worlds.ranges import play_ranges

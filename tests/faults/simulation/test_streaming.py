@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from balancer.core.actions import Action, CloseStream, Continue
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import ChunkArrived, Event, ReplyArrived
-from balancer.core.timer_events import StreamIdle
+from balancer.router.core.actions import Action, CloseStream, Continue
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import ChunkArrived, Event, ReplyArrived
+from balancer.router.core.timer_events import StreamIdle
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.worlds.streaming import play_streaming
 

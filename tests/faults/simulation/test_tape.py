@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from balancer.core.actions import Action, Answer
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Event
+from balancer.router.core.actions import Action, Answer
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import Event
 from tests.faults.simulation.report import kind_of, shortest, tell
 from tests.faults.simulation.shrinking import Shrinker
 from tests.faults.simulation.simulator import play, replay

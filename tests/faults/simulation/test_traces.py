@@ -4,9 +4,9 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from balancer.core.actions import Answer, Forget, Forward, ForwardBatch, Hedge, Refuse
-from balancer.core.dispatcher import Dispatcher
-from balancer.server.reports.monitoring import Monitoring
+from balancer.router.core.actions import Answer, Forget, Forward, ForwardBatch, Hedge, Refuse
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.reports.monitoring import Monitoring
 from tests.faults.simulation.worlds.streaming import play_streaming
 from tests.faults.simulation.worlds.worlds import play
 

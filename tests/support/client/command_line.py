@@ -8,7 +8,7 @@ import tempfile
 import pytest
 
 from balancer.client.command_line.main import main
-from balancer.core.vocabulary import Reason
+from balancer.protocol.vocabulary import Reason
 from tests.support.fakes.fake_balancer import Answer, Asked, echo, refused
 
 COMMAND = [sys.executable, "-m", "balancer.client"]

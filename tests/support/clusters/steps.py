@@ -6,7 +6,7 @@ import signal
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from balancer.control.queries import NotRunning
+from balancer.protocol.control.queries import NotRunning
 from tests.support.waiting import NEVER_S, wait_until
 
 WORK = "tests.support.handlers.jobs:work"

@@ -5,10 +5,10 @@ from dataclasses import asdict, dataclass, field
 from itertools import product
 from typing import NamedTuple
 
-from balancer.core.actions import Forward, Kill, Refuse
-from balancer.core.events import Event, ReplyArrived, SlotRemoved, WorkerLost
-from balancer.core.pool_settings import PoolSettings
-from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
+from balancer.protocol.pool_settings import PoolSettings
+from balancer.protocol.vocabulary import Outcome, WorkerId, WorkerReply
+from balancer.router.core.actions import Forward, Kill, Refuse
+from balancer.router.core.events import Event, ReplyArrived, SlotRemoved, WorkerLost
 from tests.support.core.story import START, Story, comes_up, empty, nothing, request
 from tests.support.core.traffic import default_limits
 

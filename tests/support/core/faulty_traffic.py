@@ -8,8 +8,10 @@ from functools import partial
 from heapq import heappop, heappush
 from itertools import count
 
-from balancer.core import events as ev
-from balancer.core.actions import (
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.vocabulary import STATUS, Outcome, WorkerId, WorkerReply
+from balancer.router.core import events as ev
+from balancer.router.core.actions import (
     Action,
     Answer,
     Cancel,
@@ -19,9 +21,7 @@ from balancer.core.actions import (
     Replace,
     WorkerFailing,
 )
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.vocabulary import STATUS, Outcome, WorkerId, WorkerReply
+from balancer.router.core.dispatcher import Dispatcher
 from tests.support.core.story import POOL, START, request
 
 BLOCK_NOTICED_S = 2.0

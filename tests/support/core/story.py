@@ -3,7 +3,20 @@
 from collections.abc import Mapping
 from typing import Any
 
-from balancer.core.actions import (
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.pool_settings import NO_SETTINGS, PoolSettings
+from balancer.protocol.vocabulary import (
+    STATUS,
+    Batching,
+    ClientId,
+    Exit,
+    FailedAttempt,
+    Outcome,
+    RequestId,
+    WorkerId,
+    WorkerReply,
+)
+from balancer.router.core.actions import (
     Action,
     Answer,
     AskIdle,
@@ -26,9 +39,8 @@ from balancer.core.actions import (
     StopWorker,
     WorkerFailing,
 )
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import (
     BatchReplied,
     ClientGone,
     Event,
@@ -38,18 +50,6 @@ from balancer.core.events import (
     WorkerConnected,
     WorkerLost,
     WorkerReady,
-)
-from balancer.core.pool_settings import NO_SETTINGS, PoolSettings
-from balancer.core.vocabulary import (
-    STATUS,
-    Batching,
-    ClientId,
-    Exit,
-    FailedAttempt,
-    Outcome,
-    RequestId,
-    WorkerId,
-    WorkerReply,
 )
 
 START = 1000.0

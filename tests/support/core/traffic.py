@@ -9,8 +9,11 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from balancer.core import events as ev
-from balancer.core.actions import (
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.pool_settings import Policy, PoolSettings, WorkerRange
+from balancer.protocol.vocabulary import STATUS, Reason, WorkerId
+from balancer.router.core import events as ev
+from balancer.router.core.actions import (
     Action,
     Answer,
     AskIdle,
@@ -21,10 +24,7 @@ from balancer.core.actions import (
     StopWorker,
     WorkerFailing,
 )
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
-from balancer.core.vocabulary import STATUS, Reason, WorkerId
+from balancer.router.core.dispatcher import Dispatcher
 from tests.support.core.story import POOL, START, answer, comes_up, connects, ready, request
 
 

@@ -2,8 +2,8 @@
 
 from collections import Counter
 
-from balancer.control.channel import Message
-from balancer.control.histogram import Histogram
+from balancer.protocol.control.channel import Message
+from balancer.protocol.control.histogram import Histogram
 from tests.support.fakes.fake_cluster import pool
 
 

@@ -14,10 +14,11 @@ from typing import Any
 
 import zmq
 
-from balancer.core.actions import Refuse
-from balancer.core.vocabulary import FailedAttempt, Outcome, Reason, RequestId, WorkerReply
-from balancer.wire import client_request, encoding, reply_encoding, worker_messages
-from balancer.wire.encoding import decode_map
+from balancer.protocol.vocabulary import FailedAttempt, Outcome, Reason, RequestId, WorkerReply
+from balancer.protocol.wire import client_request, encoding, worker_messages
+from balancer.protocol.wire.encoding import decode_map
+from balancer.router.clients import reply_encoding
+from balancer.router.core.actions import Refuse
 from tests.support.ports import free_port
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 

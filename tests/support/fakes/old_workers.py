@@ -9,7 +9,7 @@ import threading
 import time
 from contextlib import contextmanager, suppress
 
-from balancer.server.links.worker_heartbeat import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
+from balancer.router.links.worker_heartbeat import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
 
 SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
 GREETING_3_0 = SIGNATURE + b"\x03\x00" + b"NULL".ljust(52, b"\0")

@@ -14,7 +14,7 @@ from inspect import isawaitable
 from multiprocessing import get_context
 from pathlib import Path
 
-from balancer.wire import worker_messages
+from balancer.protocol.wire import worker_messages
 
 NOTES = Path(os.environ["NOTES"])
 POOL = ThreadPoolExecutor(1, "module")

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from balancer import Cluster, Decline, Retry, current, task
-from balancer.process.process_state import descendants
+from balancer.system.process.process_state import descendants
 
 LONG_LIMITS = {"timeout": 600, "deadline": 600, "deadline_max": 600, "try_timeout": 500}
 """Options of a cluster whose handlers wait for the test."""
@@ -130,7 +130,7 @@ def hang_without_signals(request: Any) -> None:
 @task(try_timeout=1)
 def kill_the_balancer_and_hang(pid_path: str) -> None:
     for pid in descendants(os.getppid()):
-        if b"balancer.server" in Path(f"/proc/{pid}/cmdline").read_bytes():
+        if b"\0balancer.router\0" in Path(f"/proc/{pid}/cmdline").read_bytes():
             os.kill(pid, signal.SIGKILL)
     Path(pid_path).write_text(str(os.getpid()))
     time.sleep(600)

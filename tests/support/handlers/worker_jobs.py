@@ -20,7 +20,7 @@ from typing import Any
 
 import balancer
 from balancer import BadRequest, Decline, errors
-from balancer.wire.reply import Reply
+from balancer.protocol.wire.reply import Reply
 
 NOT_CALLABLE = 1
 

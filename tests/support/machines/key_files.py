@@ -1,6 +1,6 @@
 """Key files for tests."""
 
-from balancer.net.keys.key_file import format_line
+from balancer.protocol.net.keys.key_file import format_line
 
 
 def write_keys(path, *secrets):

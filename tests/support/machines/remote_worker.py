@@ -6,7 +6,7 @@ import sys
 from contextlib import contextmanager
 
 from balancer import Client
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.cluster import LaunchedCluster
 from tests.support.cluster_logs import shown_file
 from tests.support.machines.key_files import write_keys

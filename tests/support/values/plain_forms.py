@@ -1,8 +1,8 @@
 """The plain form of a value, as a worker and as the balancer make it."""
 
-from balancer.values.payloads import pack_plain, unpack_value
-from balancer.values.reader import flatten
-from balancer.wire.payloads import HEAD, MARK, TAGGED, is_marked
+from balancer.protocol.values.payloads import pack_plain, unpack_value
+from balancer.protocol.values.reader import flatten
+from balancer.protocol.wire.payloads import HEAD, MARK, TAGGED, is_marked
 
 BYTES_MAX = 16 << 20
 

@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 import msgpack
 
-from balancer.values.payloads import pack_value, unpack_value
-from balancer.wire.payloads import TAG_CODE
+from balancer.protocol.values.payloads import pack_value, unpack_value
+from balancer.protocol.wire.payloads import TAG_CODE
 from tests.support.values.plain_forms import marked
 
 

@@ -4,7 +4,7 @@ import http.client
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.system.process.descriptor_limit import raise_descriptor_limit
 from tests.support.http import HttpClient
 
 AT_ONCE = 100

@@ -8,8 +8,8 @@ import threading
 from contextlib import ExitStack
 from unittest.mock import Mock
 
-from balancer.net.keys.certificate import Certificate
-from balancer.net.listener import listen_tcp, listen_unix
+from balancer.protocol.net.keys.certificate import Certificate
+from balancer.protocol.net.listener import listen_tcp, listen_unix
 from balancer.web import connection_limits, http_protocol
 from balancer.web.connection_limits import HttpServer
 from balancer.web.dashboard.asgi_handler import answer_with

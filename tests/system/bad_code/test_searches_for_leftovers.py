@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from balancer.containment import marks
-from balancer.containment.handover import new_handover
-from balancer.containment.leftovers import Leftovers
-from balancer.process.process_state import read_proc
+from balancer.system.containment import marks
+from balancer.system.containment.handover import new_handover
+from balancer.system.containment.leftovers import Leftovers
+from balancer.system.process.process_state import read_proc
 from tests.support.processes import is_alive, running
 from tests.support.waiting import wait_until
 

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 from balancer.client.map_plan import BUFFERED_WINDOWS
 from balancer.client.window import IN_FLIGHT_MAX
-from balancer.core.vocabulary import Reason
+from balancer.protocol.vocabulary import Reason
 from tests.support.client.command_line import COMMAND, run
 from tests.support.fakes.fake_balancer import Later, balancing, echo, failed, held, refused
 from tests.support.ports import free_address

@@ -8,9 +8,9 @@ from contextlib import ExitStack
 import pytest
 
 from balancer.client import AsyncClient, Client
-from balancer.net.keys.curve import new_secret
-from balancer.net.listener import listen_tcp
-from balancer.net.source_port import with_source
+from balancer.protocol.net.keys.curve import new_secret
+from balancer.protocol.net.listener import listen_tcp
+from balancer.protocol.net.source_port import with_source
 from tests.support.cluster import LaunchedCluster
 from tests.support.fakes.fake_balancer import balancing
 from tests.support.machines.key_files import write_keys

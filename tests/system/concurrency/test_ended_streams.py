@@ -62,7 +62,7 @@ def stop(site):
 
 
 def kill_balancer(site):
-    os.kill(pid_of(site.cluster, "balancer.server"), signal.SIGKILL)
+    os.kill(pid_of(site.cluster, "balancer.router"), signal.SIGKILL)
 
 
 def lose_balancer(site):

@@ -9,8 +9,8 @@ import pytest
 import zmq
 
 from balancer import Client
-from balancer.net.keys.curve import new_secret, protect_client
-from balancer.wire.lane_messages import CANCEL_LATE, PULSE
+from balancer.protocol.net.keys.curve import new_secret, protect_client
+from balancer.protocol.wire.lane_messages import CANCEL_LATE, PULSE
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, wait_for_links

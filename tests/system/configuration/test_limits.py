@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from balancer.core.default_limits import DEFAULT_WAIT_S, Limits
+from balancer.protocol.default_limits import DEFAULT_WAIT_S, Limits
 from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import NEVER_MS, WORK, wait_for_queue, wait_until_all

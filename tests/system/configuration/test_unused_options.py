@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 import balancer
-from balancer.text.advice import NO_EFFECT
+from balancer.system.text.advice import NO_EFFECT
 from tests.support.cluster import LaunchedCluster, command_here, run_cluster_command
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -6,8 +6,13 @@ from pathlib import Path
 import pytest
 
 import balancer
-from balancer.control.runtime_directory import NameTaken, RuntimeDirectory, control_path, path_of
-from balancer.process.descriptor_limit import DESCRIPTORS_MAX
+from balancer.protocol.control.runtime_directory import (
+    NameTaken,
+    RuntimeDirectory,
+    control_path,
+    path_of,
+)
+from balancer.system.process.descriptor_limit import DESCRIPTORS_MAX
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.steps import WORK

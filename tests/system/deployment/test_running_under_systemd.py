@@ -13,7 +13,7 @@ from urllib.request import urlopen
 import pytest
 
 from balancer import Client
-from balancer.net.keys.key_file import create_key_file
+from balancer.protocol.net.keys.key_file import create_key_file
 from tests.support.cluster import LONG_TIMEOUTS, run_cluster_command
 from tests.support.cluster_logs import log_file
 from tests.support.clusters.systemd_units import (

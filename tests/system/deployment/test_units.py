@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from balancer import Client
-from balancer.net.keys.key_file import create_key_file
+from balancer.protocol.net.keys.key_file import create_key_file
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.cluster_logs import log_file
 from tests.support.clusters.systemd_units import settings_of, unit_in

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
 from balancer.launcher.services.dask_process import DaskProcess
-from balancer.process.event_loop import Loop
+from balancer.system.process.event_loop import Loop
 from tests.support.pings import assert_that_it_answers_pings
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.net.keys.key_file import create_key_file
+from balancer.protocol.net.keys.key_file import create_key_file
 from tests.support.clients import asker
 from tests.support.cluster import LaunchedCluster
 from tests.support.machines.network import Network, why_unavailable

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.ports import free_address

@@ -16,9 +16,9 @@ from distributed import Client
 
 from balancer.config.cluster import Config
 from balancer.config.json_and_toml import to_json
-from balancer.control.channel import encode_message
-from balancer.dask_engine.engine import Engine
-from balancer.dask_engine.launcher_link import LauncherLink
+from balancer.protocol.control.channel import encode_message
+from balancer.launcher.dask.engine import Engine
+from balancer.launcher.dask.launcher_link import LauncherLink
 
 on, project, turns = sys.argv[1:]
 config = to_json(Config(on=on, pools=()))

@@ -9,7 +9,7 @@ from multiprocessing import get_context
 import pytest
 
 from balancer import Executor, WorkerDied
-from balancer.containment.marks import NO_MARK_WARNING
+from balancer.system.containment.marks import NO_MARK_WARNING
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.executor.containment_calls import (
@@ -98,7 +98,7 @@ def test_joblib_takes_the_memory_limit(tmp_path):
 def test_what_cannot_take_effect_is_logged_once(system, warning, tmp_path):
     script = f"""
         import balancer, logging, resource, sys
-        from balancer.containment import marks
+        from balancer.system.containment import marks
         def run():
             with balancer.Executor(1, memory_limit="1GiB") as executor:
                 print(executor.submit(abs, -1).result())

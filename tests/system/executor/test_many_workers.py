@@ -12,7 +12,7 @@ from multiprocessing import get_context
 import pytest
 
 from balancer import Executor, WorkerDied
-from balancer.containment import marks
+from balancer.system.containment import marks
 from tests.support.processes import is_alive
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.system.executor.containment_calls import start_program

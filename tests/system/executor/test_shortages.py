@@ -66,7 +66,7 @@ def test_a_worker_that_gets_no_thread_to_watch_the_program_names_the_limit(tmp_p
     """
     no_threads = """
     import threading
-    from balancer.process import parent_death
+    from balancer.system.process import parent_death
 
     parent_death.kill_on_hangup = lambda *_: False  # as on macOS; Linux needs no thread for this
     threading.stack_size(1 << 60)

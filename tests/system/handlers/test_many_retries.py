@@ -1,7 +1,7 @@
 """A request keeps its latest 20 attempts, and their count."""
 
 from balancer import Client
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.waiting import PATIENCE_S
 

@@ -16,7 +16,7 @@ from balancer import AsyncClient, Client, Cluster
 from balancer.client.call import PackedRequest
 from balancer.client.streams import ClientStreamSteps
 from balancer.errors import ClusterError, DeadlineExceeded, HandlerError, Unavailable
-from balancer.wire.reply import Reply
+from balancer.protocol.wire.reply import Reply
 from tests.support.clients import plain_client
 from tests.support.handlers.streaming_jobs import Jobs
 from tests.support.processes import running

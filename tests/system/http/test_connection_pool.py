@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from balancer.core.default_limits import Limits
+from balancer.protocol.default_limits import Limits
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from balancer.web.inline_task import InlineTask
 from tests.support.cluster import LaunchedCluster

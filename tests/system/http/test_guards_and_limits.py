@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from balancer import Cluster
-from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.system.process.descriptor_limit import raise_descriptor_limit
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.http import HttpClient
 from tests.support.ports import free_port

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from balancer.text.advice import as_flag
+from balancer.system.text.advice import as_flag
 from balancer.web.connection_limits import LimitedProtocol
 from balancer.web.gateway.http_request import BINARY, decode_body, read_body
 from balancer.web.gateway.http_response import Refusal

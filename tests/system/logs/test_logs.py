@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.net.keys.key_file import create_key_file
+from balancer.protocol.net.keys.key_file import create_key_file
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.cluster_logs import log_file

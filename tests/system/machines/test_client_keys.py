@@ -13,7 +13,7 @@ from balancer.client import AsyncClient, Client
 from balancer.client.connection.addresses import Target
 from balancer.client.connection.several_addresses import connect
 from balancer.errors import KeyRefused
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.client.command_line import run
 from tests.support.client.connection import advance_until, reply_at_the_deadline, submit
 from tests.support.cluster import LaunchedCluster, command_here

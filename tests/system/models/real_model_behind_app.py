@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.cluster import command_here
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import wait_until

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from balancer import Client, Cluster
-from balancer.net.keys.key_file import create_key_file
+from balancer.protocol.net.keys.key_file import create_key_file
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, wait_until_all

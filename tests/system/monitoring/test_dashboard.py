@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from balancer.cli.top.worker_table import columns
-from balancer.control.status_text import render
+from balancer.protocol.control.status_text import render
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient

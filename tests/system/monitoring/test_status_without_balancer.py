@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import zmq
 
-from balancer.control.readiness import why_not_ready
-from balancer.control.status_text import render
+from balancer.protocol.control.readiness import why_not_ready
+from balancer.protocol.control.status_text import render
 from tests.support.cluster import LaunchedCluster, command_here, run_cluster_command
 from tests.support.clusters.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from balancer.cli.top.app import DRAW_EVERY_S
-from balancer.control.queries import NotRunning, connect
-from balancer.text.run_and_install_commands import TO_TYPE
+from balancer.protocol.control.queries import NotRunning, connect
+from balancer.system.text.run_and_install_commands import TO_TYPE
 from tests.support.cluster import command_here
 from tests.support.fakes.answered_requests import answer
 from tests.support.fakes.fake_cluster import FakeCluster, event, worker

@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager
 import pytest
 
 from balancer import Client
-from balancer.process.process_state import is_frozen
+from balancer.system.process.process_state import is_frozen
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.processes import running

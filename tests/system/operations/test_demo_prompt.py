@@ -11,7 +11,7 @@ from itertools import count
 
 import pytest
 
-from balancer.control.queries import NotRunning, ask
+from balancer.protocol.control.queries import NotRunning, ask
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.clusters.cluster_processes import children_of

@@ -1,7 +1,7 @@
 """A deploy goes on with the idle workers while an old process finishes a long job."""
 
 from balancer import Client
-from balancer.control.status_text import render
+from balancer.protocol.control.status_text import render
 from balancer.web.dashboard.public_fields import public_status
 from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.processes import python_path

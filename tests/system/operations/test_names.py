@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from balancer.control.runtime_directory import path_of
+from balancer.protocol.control.runtime_directory import path_of
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.clusters.steps import WORK

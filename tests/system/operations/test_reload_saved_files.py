@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from balancer.control.runtime_directory import path_of
 from balancer.launcher.reload.saved_files import source_folders
+from balancer.protocol.control.runtime_directory import path_of
 from tests.support.clients import asker
 from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.ports import free_address

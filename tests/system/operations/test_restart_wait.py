@@ -3,7 +3,7 @@
 import pytest
 
 from balancer import Client
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.processes import is_alive, python_path
 from tests.support.waiting import wait_until

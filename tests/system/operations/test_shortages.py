@@ -140,7 +140,7 @@ def test_a_worker_and_the_balancer_return_after_a_shortage_of_processes(as_user,
         *SQRT, "-w", "1", "--runtime-dir", folder, *options, prefix=as_user
     ) as cluster:
         launcher = cluster.launcher.pid
-        [worker], [server] = workers_of(launcher), children_of(launcher, "balancer.server")
+        [worker], [server] = workers_of(launcher), children_of(launcher, "balancer.router")
         parents = {launcher, *children_of(launcher, "balancer.worker")} - {worker}
         for pid in parents:
             limit_processes(as_user, pid, 1)

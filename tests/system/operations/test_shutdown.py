@@ -7,9 +7,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from balancer.control.queries import ask
-from balancer.control.runtime_directory import path_of
 from balancer.launcher.shutdown import SECOND_STOP_S
+from balancer.protocol.control.queries import ask
+from balancer.protocol.control.runtime_directory import path_of
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, balancer_pid, wait_for_queue

@@ -7,10 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from balancer.control import discovery, queries, runtime_directory
-from balancer.control.channel import listen
-from balancer.control.queries import NotRunning, ask, connect, running_names, wait_until_gone
-from balancer.control.runtime_directory import RuntimeDirectory, control_path
+from balancer.protocol.control import discovery, queries, runtime_directory
+from balancer.protocol.control.channel import listen
+from balancer.protocol.control.queries import (
+    NotRunning,
+    ask,
+    connect,
+    running_names,
+    wait_until_gone,
+)
+from balancer.protocol.control.runtime_directory import RuntimeDirectory, control_path
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

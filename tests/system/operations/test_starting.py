@@ -9,7 +9,7 @@ import pytest
 import balancer
 from balancer import Client
 from balancer.errors import ClusterFailed
-from balancer.net.keys.key_file import create_key_file
+from balancer.protocol.net.keys.key_file import create_key_file
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.http import HttpClient

@@ -14,8 +14,8 @@ from contextlib import contextmanager
 import psutil
 import pytest
 
-from balancer.control.queries import ask
 from balancer.launcher.hangups import CLOSING_S
+from balancer.protocol.control.queries import ask
 from tests.support.cluster import run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree

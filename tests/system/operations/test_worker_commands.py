@@ -10,8 +10,8 @@ from contextlib import contextmanager
 import pytest
 
 from balancer import Client
-from balancer.control.queries import ask
-from balancer.text.printable_text import quoted
+from balancer.protocol.control.queries import ask
+from balancer.system.text.printable_text import quoted
 from tests.support.clients import Record, asker
 from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.clusters.cluster_processes import children_of

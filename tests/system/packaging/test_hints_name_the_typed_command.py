@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from balancer.net.keys.key_file import read_secrets
-from balancer.text.run_and_install_commands import command_name
+from balancer.protocol.net.keys.key_file import read_secrets
+from balancer.system.text.run_and_install_commands import command_name
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
@@ -72,7 +72,7 @@ def test_a_python_without_the_command_and_without_pip_gets_hints_that_need_neith
     python = str(tmp_path / "a b/bin/python")
 
     def words_of(expression):
-        code = f"from balancer.text.run_and_install_commands import *; print({expression})"
+        code = f"from balancer.system.text.run_and_install_commands import *; print({expression})"
         return shlex.split(output_of([python, "-c", code], PROJECT, tmp_path, PYTHONPATH=""))
 
     assert words_of("TO_TYPE") == [python, str(PROJECT / "run_cluster.py")]

@@ -4,7 +4,7 @@ import textwrap
 from contextlib import chdir, contextmanager
 
 from balancer import Client
-from balancer.process.process_state import descendants
+from balancer.system.process.process_state import descendants
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -4,8 +4,8 @@ import msgpack
 import pytest
 import zmq
 
-from balancer.net.keys.curve import new_secret
-from balancer.wire.worker_reply import MAX_BODY
+from balancer.protocol.net.keys.curve import new_secret
+from balancer.protocol.wire.worker_reply import MAX_BODY
 from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, totals, wait_for_queue

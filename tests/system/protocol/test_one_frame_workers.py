@@ -11,7 +11,7 @@ import pytest
 import zmq
 
 from balancer import Client, Cluster, ClusterError
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.http import HttpClient

@@ -10,7 +10,7 @@ import msgpack
 import pytest
 import zmq
 
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import paused, totals
 from tests.support.machines.key_files import write_keys
@@ -43,7 +43,7 @@ class Balancer:
         self._cluster = stack.enter_context(cluster)
         cluster.wait_for_workers(2)
         self.address, self.secret = cluster.address, secret
-        self.pid = pid_of(cluster, "balancer.remote.curve_gateway" if key else "balancer.server")
+        self.pid = pid_of(cluster, "balancer.router.curve_gateway" if key else "balancer.router")
 
     def open_requests(self):
         return totals(self._cluster)["open"]

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from balancer import Cluster
-from balancer.control.runtime_directory import path_of
 from balancer.errors import ClusterFailed, NoRoute
+from balancer.protocol.control.runtime_directory import path_of
 from tests.support.handlers import embedded_jobs as jobs
 from tests.support.programs import program
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.core.default_limits import Limits
+from balancer.protocol.default_limits import Limits
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, full_status, totals, wait_until_all

@@ -13,13 +13,13 @@ import pytest
 import zmq
 
 from balancer import Client
-from balancer.core.actions import Forward
-from balancer.core.events import IdleAnswered, ReplyArrived, WorkerReady
-from balancer.core.vocabulary import WorkerId
-from balancer.server.links.keyed_link import KeyedLink, KeySettings
-from balancer.server.links.lane_link import LaneLink
-from balancer.server.links.worker_socket import Target
-from balancer.wire.task import Task
+from balancer.protocol.vocabulary import WorkerId
+from balancer.protocol.wire.task import Task
+from balancer.router.core.actions import Forward
+from balancer.router.core.events import IdleAnswered, ReplyArrived, WorkerReady
+from balancer.router.links.keyed_link import KeyedLink, KeySettings
+from balancer.router.links.lane_link import LaneLink
+from balancer.router.links.worker_socket import Target
 from tests.support.clusters.background_work import (
     PROGRAMS,
     Notes,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.process.process_state import descendants
+from balancer.system.process.process_state import descendants
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.cluster_processes import arguments_of
@@ -133,7 +133,7 @@ def test_spare_slots_outlast_scale_and_restarts_of_the_balancer_and_the_dask_pro
     with cluster_on(dask, tmp_path, "1") as cluster:
         assert command(cluster, "scale", "Work", "0..3").returncode == 0
         wait_for_zero(dask, cluster)
-        for module in ("balancer.server", "balancer.dask_engine.engine"):
+        for module in ("balancer.router", "balancer.launcher.dask.engine"):
             children = descendants(cluster.launcher.pid)
             [pid] = [one for one in children if module in " ".join(arguments_of(one))]
             os.kill(pid, signal.SIGKILL)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.steps import WORK, full_status

@@ -16,11 +16,10 @@ from tests.system.style.product_sources import LOADS_NEITHER, SOURCES, tree_of
 pytestmark = pytest.mark.style
 
 ON_THE_PATH_OF_A_REQUEST = (
-    "server",
-    "net.zmq_socket",
-    "net.listener",
-    "wire",
-    "core",
+    "router",
+    "protocol.net.zmq_socket",
+    "protocol.net.listener",
+    "protocol.wire",
 )
 RUNS_WHAT_A_PEER_SENDS = {"recv_pyobj", "send_pyobj", "pickle", "eval", "exec"}
 
@@ -87,7 +86,7 @@ def test_no_folders_import_each_other(package):
         return module.removeprefix(f"{package}.").partition(".")[0]
 
     inside = {module for module in SOURCES if module.startswith(f"{package}.")}
-    inside -= {"balancer.core.core_state"}
+    inside -= {"balancer.router.core.core_state"}
     parts = TopologicalSorter()
     for module in inside:
         imported = imported_by(ast.walk(tree_of(module))) & inside
@@ -116,11 +115,11 @@ def test_no_module_uses_a_name_that_could_run_code_from_a_peer():
 
 ALLOWED_IN_TESTS = {
     # The simulation plays the planted bugs, and plants some of its own to compare their harm.
-    "tests.faults.mutants": ("tests.faults.simulation.", "tests.unit.core."),
+    "tests.faults.mutants": ("tests.faults.simulation.", "tests.unit.router.core."),
     "tests.faults.simulation": ("tests.faults.mutants.",),
     # The quick tier plays a few seeds of the simulation.
-    "tests.unit.core": ("tests.faults.simulation.",),
-    "tests.unit.server.reports": ("tests.faults.simulation.",),
+    "tests.unit.router.core": ("tests.faults.simulation.",),
+    "tests.unit.router.reports": ("tests.faults.simulation.",),
     # The comparison with an earlier release draws its values as the fuzzer does.
     "tests.system.values": ("tests.faults.fuzz.guided.",),
     # The plugins are tested in runs of pytest on files outside tests/.
@@ -172,11 +171,11 @@ def test_tests_share_their_helpers_only_through_support():
 @pytest.mark.parametrize(
     ("importer", "module", "is_allowed"),
     [
-        ("unit.core.pools.test_pool", "support.core.story", True),
-        ("unit.core.outcomes.test_streams", "unit.core.worker_replies", True),
+        ("unit.router.core.pools.test_pool", "support.core.story", True),
+        ("unit.router.core.outcomes.test_streams", "unit.router.core.worker_replies", True),
         ("faults.simulation.simulator", "faults.simulation.checks.checkers", True),
-        ("unit.core.pools.test_pool", "unit.core.outcomes.helper", False),
-        ("unit.core.pools.test_pool", "unit.core.pools.test_routes", False),
+        ("unit.router.core.pools.test_pool", "unit.router.core.outcomes.helper", False),
+        ("unit.router.core.pools.test_pool", "unit.router.core.pools.test_routes", False),
         ("system.http.test_forms", "system.python.owner", False),
         ("support.cluster", "system.python.owner", False),
     ],

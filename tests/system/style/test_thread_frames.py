@@ -8,7 +8,7 @@ from tests.system.style.product_sources import SOURCES, tree_of
 
 pytestmark = pytest.mark.style
 
-READER = "balancer.process.threads.stacks"
+READER = "balancer.system.process.threads.stacks"
 UNSAFE = {"_current_frames", "_current_exceptions", "f_back", "f_locals"}
 WALK_BY_F_BACK = {"walk_stack", "extract_stack", "format_stack", "print_stack", "getouterframes"}
 OWN_FRAMES = {("balancer.executor.worker_process", "f_locals")}

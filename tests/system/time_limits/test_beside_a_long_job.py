@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from balancer.cli.main import main
-from balancer.control.queries import ask
+from balancer.protocol.control.queries import ask
 from tests.support.clients import asker
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.proxy import Proxy

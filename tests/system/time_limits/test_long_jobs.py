@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from balancer import Client, Unavailable
-from balancer.core.default_limits import UNSEEN_GRACE_S
+from balancer.protocol.default_limits import UNSEEN_GRACE_S
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import totals, wait_for_queue, wait_until_all

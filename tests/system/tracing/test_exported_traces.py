@@ -13,9 +13,9 @@ import zmq
 import balancer
 from balancer import AsyncClient, Client
 from balancer.errors import ClusterError
-from balancer.wire.client_request import encode_payload
-from balancer.wire.task import Task
-from balancer.wire.worker_messages import encode_batch
+from balancer.protocol.wire.client_request import encode_payload
+from balancer.protocol.wire.task import Task
+from balancer.protocol.wire.worker_messages import encode_batch
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_address, free_port

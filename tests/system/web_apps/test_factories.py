@@ -10,7 +10,7 @@ from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.json_and_toml import to_toml
 from balancer.config.loading import from_options, load
 from balancer.launcher.reload.config_reload import refuse_what_cannot_change
-from balancer.text.app_names import split_app
+from balancer.system.text.app_names import split_app
 from tests.support.cluster import command_here
 from tests.support.processes import process_tree
 from tests.support.web.servers import cluster

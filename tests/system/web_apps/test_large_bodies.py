@@ -14,7 +14,7 @@ import pytest
 
 from balancer.config.json_and_toml import to_toml
 from balancer.config.loading import from_options, load
-from balancer.control.runtime_directory import path_of
+from balancer.protocol.control.runtime_directory import path_of
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.clusters.steps import remove_directory
 from tests.support.handlers.large_bodies import Summary, blocks, content

@@ -43,5 +43,5 @@ def test_a_remote_worker_that_hangs_after_a_part_is_replaced_without_its_balance
         with server.connect() as client:
             client.sendall(b"GET /hangs HTTP/1.1\r\nHost: a\r\n\r\n")
             assert client.recv(100).startswith(b"HTTP/1.1 200")
-            os.kill(pid_of(server.cluster, "balancer.server"), signal.SIGKILL)
+            os.kill(pid_of(server.cluster, "balancer.router"), signal.SIGKILL)
         wait_until(lambda: server.get("/").status == 200)

@@ -9,7 +9,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import children_of
 from tests.support.machines.key_files import write_keys
@@ -168,7 +168,7 @@ def _loaded(
     cluster: LaunchedCluster, key: str = "", *, through_client: bool = False
 ) -> Iterator[Running]:
     pids = sorted(process_tree(cluster.launcher.pid))
-    [balancer_pid] = children_of(cluster.launcher.pid, "balancer.server")
+    [balancer_pid] = children_of(cluster.launcher.pid, "balancer.router")
     worker_pids = children_of(cluster.launcher.pid, "balancer.worker")
     address = cluster.address
     with client_load(address, "client") if through_client else dealer(address, key=key) as load:

@@ -9,8 +9,8 @@ from typing import Any
 import msgpack
 import zmq
 
-from balancer.net.keys.curve import protect_client
-from balancer.net.keys.key_file import read_secrets
+from balancer.protocol.net.keys.curve import protect_client
+from balancer.protocol.net.keys.key_file import read_secrets
 from tests.support.measured_processes import die_with
 from tests.tools.benchmarks.load import ANSWER_TIMEOUT_S, Tally, serve_plans
 from tests.tools.benchmarks.plans import Plan

@@ -60,7 +60,7 @@ class Injector:
         self._send_bad_request(sleep_s=1_000_000.0)
 
     def kill_balancer(self) -> None:
-        os.kill(children_of(self._launcher, "balancer.server")[0], signal.SIGKILL)
+        os.kill(children_of(self._launcher, "balancer.router")[0], signal.SIGKILL)
 
     def reload(self) -> None:
         os.kill(self._launcher, signal.SIGHUP)

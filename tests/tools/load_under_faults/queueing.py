@@ -21,7 +21,7 @@ The limit is the latency of the last request that arrives during the outage. The
 row are only 12 requests, which can all arrive at the end of one outage. So the p99 is close to that
 latency. The formula counts one outage, which is as long as one bad attempt and one restart. It
 assumes that the queue is empty before the next outage. That normally holds, because a retry of a
-request that has harmed workers waits behind the others (``core/requests/containment.py``).
+request that has harmed workers waits behind the others (``router/core/requests/containment.py``).
 
 The overhead and the restart time are fixed allowances. If they were measured in the run, a slower
 product would raise its own limit. Run these rows on an idle machine: each further millisecond of

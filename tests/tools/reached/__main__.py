@@ -1,6 +1,6 @@
 """Find the functions of the product that no test reaches.
 
-    python -m tests.tools.reached record LOG python -m pytest tests/unit/wire
+    python -m tests.tools.reached record LOG python -m pytest tests/unit/config
     python -m tests.tools.reached compare LOG
 
 Recording needs Python 3.12, and the command must use the same virtual environment. It adds to the

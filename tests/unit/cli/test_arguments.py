@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.cli.main import main
-from balancer.text.run_and_install_commands import TO_TYPE
+from balancer.system.text.run_and_install_commands import TO_TYPE
 from tests.unit.cli.running import refusal
 
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from balancer.cli.events_and_trace import format_event, format_trace
-from balancer.core.vocabulary import AttemptFailure
+from balancer.protocol.vocabulary import AttemptFailure
 
 EVIL = "\x1b[2J\nfake"
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from balancer.client import AsyncClient
-from balancer.core.vocabulary import Reason
 from balancer.errors import Overloaded
+from balancer.protocol.vocabulary import Reason
 from tests.support.fakes.fake_balancer import Answer, Asked, balancing, echo, held, refused
 from tests.support.waiting import NEVER_S
 from tests.unit.client.async_steps import has_come, run

@@ -14,8 +14,8 @@ from balancer.client.connection import asyncio_connection
 from balancer.client.connection.addresses import Target
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.several_addresses import connect
-from balancer.core.vocabulary import Reason
 from balancer.errors import Overloaded
+from balancer.protocol.vocabulary import Reason
 from tests.support.fakes.fake_balancer import Later, balancing, echo, held, refused, silence
 from tests.support.ports import free_address
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

@@ -11,7 +11,6 @@ import pytest
 
 from balancer.client import Client
 from balancer.client.call import LOSSES_MAX
-from balancer.core.vocabulary import AttemptFailure, FailedAttempt, Reason
 from balancer.errors import (
     ClusterError,
     DeadlineExceeded,
@@ -21,7 +20,8 @@ from balancer.errors import (
     Poisoned,
     Unavailable,
 )
-from balancer.wire.reply import Try
+from balancer.protocol.vocabulary import AttemptFailure, FailedAttempt, Reason
+from balancer.protocol.wire.reply import Try
 from tests.support.fakes.fake_balancer import (
     FakeBalancer,
     Later,

@@ -9,7 +9,7 @@ import pytest
 
 from balancer.client import AsyncClient, Client
 from balancer.client.call import LOSSES_MAX
-from balancer.core.vocabulary import Reason
+from balancer.protocol.vocabulary import Reason
 from tests.support.fakes.fake_balancer import (
     Answer,
     Asked,

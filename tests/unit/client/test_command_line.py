@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from balancer.core.vocabulary import AttemptFailure, FailedAttempt
+from balancer.protocol.vocabulary import AttemptFailure, FailedAttempt
 from tests.support.client.command_line import knowing, run
 from tests.support.fakes.fake_balancer import answered, balancing
 from tests.support.ports import free_address

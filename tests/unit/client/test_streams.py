@@ -7,7 +7,7 @@ import pytest
 from balancer import Unavailable
 from balancer.client.call import PackedRequest
 from balancer.client.streams import CHUNK, END, ClientStreamSteps, chunks_of
-from balancer.wire.reply import Reply
+from balancer.protocol.wire.reply import Reply
 
 
 def stream_of(*replies):

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.text.run_and_install_commands import TO_TYPE
+from balancer.system.text.run_and_install_commands import TO_TYPE
 from tests.unit.config.configuring import (
     configure,
     file_refusal,

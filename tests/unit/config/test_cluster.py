@@ -12,7 +12,7 @@ from balancer.config.cpus import usable_cpus
 from balancer.config.json_and_toml import from_json, to_json, to_toml
 from balancer.config.loading import from_options
 from balancer.config.pools import PoolConfig
-from balancer.core.default_limits import Limits
+from balancer.protocol.default_limits import Limits
 from tests.unit.config.configuring import (
     APP_EXAMPLES,
     EXAMPLES,

@@ -4,7 +4,7 @@ import pytest
 
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.loading import load
-from balancer.control.runtime_directory import path_of
+from balancer.protocol.control.runtime_directory import path_of
 from tests.support.cluster import command_here
 from tests.support.fixtures.secured_cluster import TOKEN, write_files
 

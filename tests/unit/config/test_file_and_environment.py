@@ -9,7 +9,7 @@ from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.loading import load
 from balancer.config.options import Option
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.machines.key_files import write_keys
 from tests.unit.config.configuring import (
     APP_EXAMPLES,

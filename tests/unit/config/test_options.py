@@ -2,7 +2,7 @@
 
 from balancer.config.cluster import Config
 from balancer.config.options import OPTIONS
-from balancer.core.default_limits import Limits
+from balancer.protocol.default_limits import Limits
 from tests.unit.config.configuring import configure
 
 

@@ -5,8 +5,8 @@ import pytest
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.json_and_toml import from_json, to_json, to_toml
 from balancer.config.loading import from_options, load
-from balancer.core.pool_settings import WorkerRange
 from balancer.launcher.workers.arguments_and_environment import worker_environment
+from balancer.protocol.pool_settings import WorkerRange
 
 
 def with_workers(text, **flags):

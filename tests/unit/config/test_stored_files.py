@@ -11,8 +11,8 @@ import pytest
 
 from balancer.config.json_and_toml import to_toml
 from balancer.config.options import FORMER_OPTIONS
-from balancer.core.time_limits import AttemptLimits, times_out_at
-from balancer.net.keys.key_file import read_secrets
+from balancer.protocol.net.keys.key_file import read_secrets
+from balancer.router.core.time_limits import AttemptLimits, times_out_at
 from tests.unit.config.configuring import from_file
 
 STORED = Path(__file__).parent / "stored" / "0.57.0"

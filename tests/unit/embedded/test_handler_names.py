@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from balancer.embedded.handler_names import name_of
-from balancer.process.running_program import check_identity
+from balancer.system.process.running_program import check_identity
 
 
 class Jobs:

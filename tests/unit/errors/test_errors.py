@@ -5,11 +5,11 @@ import pickle
 import pytest
 
 from balancer import errors
-from balancer.core.actions import Refuse
-from balancer.core.vocabulary import STATUS, Reason, RequestId
 from balancer.errors import ClusterError, error_for
-from balancer.wire import reply_encoding
-from balancer.wire.reply import Reply, Try, decode_reply
+from balancer.protocol.vocabulary import STATUS, Reason, RequestId
+from balancer.protocol.wire.reply import Reply, Try, decode_reply
+from balancer.router.clients import reply_encoding
+from balancer.router.core.actions import Refuse
 
 CLASSES: dict[Reason, type[ClusterError]] = {
     Reason.MALFORMED: errors.BadRequest,

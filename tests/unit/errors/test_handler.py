@@ -5,10 +5,10 @@ from math import nan
 import msgpack
 import pytest
 
-from balancer.core.vocabulary import Outcome, RetryLater
 from balancer.errors.handler import RETRY_AFTER_MAX_S, BadRequest, Decline, Retry
-from balancer.wire.worker_messages import decode_task
-from balancer.wire.worker_reply import decode_worker_reply
+from balancer.protocol.vocabulary import Outcome, RetryLater
+from balancer.protocol.wire.worker_messages import decode_task
+from balancer.protocol.wire.worker_reply import decode_worker_reply
 from balancer.worker.calls.replies import reply_to_error
 
 

@@ -8,7 +8,7 @@ import pytest
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
 from balancer.launcher.announcements import Announcements
-from balancer.process import systemd
+from balancer.system.process import systemd
 
 
 @pytest.fixture

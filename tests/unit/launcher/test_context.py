@@ -6,7 +6,7 @@ import pytest
 
 from balancer.config.cluster import Config
 from balancer.launcher.context import LauncherContext
-from balancer.process.child_process import NoProcess
+from balancer.system.process.child_process import NoProcess
 
 
 def new_context(release=None, **settings):

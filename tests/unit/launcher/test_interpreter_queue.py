@@ -3,7 +3,7 @@
 from unittest.mock import Mock
 
 from balancer.launcher.interpreter_queue import STARTS_AT_ONCE_MAX, InterpreterQueue
-from balancer.process.timers import TimerQueue
+from balancer.system.process.timers import TimerQueue
 
 
 def test_after_the_first_few_one_process_starts_in_each_turn_unless_it_was_cancelled():

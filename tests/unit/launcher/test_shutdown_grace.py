@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.config.loading import from_options
-from balancer.process.worker_reports import Report
+from balancer.system.process.worker_reports import Report
 from tests.support.launcher.cluster import simulated
 
 

@@ -10,7 +10,7 @@ import pytest
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
 from balancer.launcher.supervised_process import MISSED_WHILE_FROZEN_MAX, SupervisedProcess
-from balancer.process.event_loop import Loop
+from balancer.system.process.event_loop import Loop
 from tests.support.pings import INTERVAL_S
 from tests.support.waiting import NEVER_S, Gate, wait_until
 

@@ -42,9 +42,15 @@ def execute(path, statement):
         return database.execute(statement).fetchall()
 
 
+class NoNumber:
+    def __reduce__(self):
+        return int, ("no number",)
+
+
 class Unloadable(Exception):
     def __init__(self, first, second):
         super().__init__(first)
+        self.part = NoNumber()  # once Dask is imported, its tblib loads any constructor
 
 
 def fail(given):

@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import pytest
 
-from balancer.text.advice import NO_EFFECT
+from balancer.system.text.advice import NO_EFFECT
 from balancer.worker.arguments import parse_arguments
 
 LOCAL = "jobs:resize --bind tcp://127.0.0.1:6001"

@@ -3,7 +3,7 @@
 import pytest
 import zmq
 
-from balancer.wire import worker_messages
+from balancer.protocol.wire import worker_messages
 from tests.support.processes import is_alive
 from tests.support.worker_process import (
     ask,

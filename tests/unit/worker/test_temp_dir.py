@@ -5,7 +5,7 @@ import os
 import pytest
 
 from balancer import Cluster, current
-from balancer.containment.temp_dirs import new_prefix, remove_in_steps
+from balancer.system.containment.temp_dirs import new_prefix, remove_in_steps
 from balancer.worker.temp_dir import TempDirOwner
 
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from balancer.text.printable_text import quoted
+from balancer.system.text.printable_text import quoted
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_schemas import Schema, choices_of, is_list
 

@@ -4,8 +4,8 @@ general ``pack_plain`` would copy the data twice."""
 from io import BytesIO
 from typing import Any, cast
 
-from balancer.values.payloads import pack_plain
-from balancer.wire.worker_messages import Packer
+from balancer.protocol.values.payloads import pack_plain
+from balancer.protocol.wire.worker_messages import Packer
 
 
 def pack_large(payload: Any) -> bytes:

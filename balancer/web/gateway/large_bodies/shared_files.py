@@ -3,7 +3,7 @@ travel in messages.
 
 A worker connects to a Unix socket, names its request by a random token, and gets the descriptor of
 a file: the one with the upload, or a new one for its response. It may also hand over a file that
-the application wants to send. ``wire/http_messages.py`` describes the messages.
+the application wants to send. ``protocol/wire/http_messages.py`` describes the messages.
 """
 
 import asyncio
@@ -11,10 +11,7 @@ import os
 import socket
 from contextlib import suppress
 
-from balancer.web.gateway.large_bodies.temporary_files import BodyFile, NoRoom, TemporaryFiles
-from balancer.web.gateway.large_bodies.unsent_bodies import UnsentBody
-from balancer.web.tls_acceptor import PAUSE_S, until_readable
-from balancer.wire.http_messages import (
+from balancer.protocol.wire.http_messages import (
     FILE_ANSWER,
     FILE_OF_APP,
     FILE_QUESTION,
@@ -22,6 +19,9 @@ from balancer.wire.http_messages import (
     TOKEN_BYTES,
     FileRange,
 )
+from balancer.web.gateway.large_bodies.temporary_files import BodyFile, NoRoom, TemporaryFiles
+from balancer.web.gateway.large_bodies.unsent_bodies import UnsentBody
+from balancer.web.tls_acceptor import PAUSE_S, until_readable
 
 CHECK_INTERVAL_S = 0.5
 

@@ -11,7 +11,7 @@ part is dropped, which aborts its download, and a warning is logged.
 import asyncio
 from dataclasses import dataclass
 
-from balancer.process.memory_allocator import return_freed_memory
+from balancer.system.process.memory_allocator import return_freed_memory
 from balancer.web.access import WarningLog
 from balancer.web.gateway.large_bodies.temporary_files import BodyFile, NoRoom, TemporaryFiles
 from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, HttpExchange, ResponseAborted

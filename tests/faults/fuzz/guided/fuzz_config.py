@@ -7,7 +7,7 @@ from balancer.config import consistency
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.json_and_toml import from_json, to_json, to_toml
 from balancer.config.loading import from_options, load
-from balancer.net.keys import certificate
+from balancer.protocol.net.keys import certificate
 from tests.faults.fuzz.guided.inputs import file_with
 
 # Open no path that an input names.

@@ -5,10 +5,10 @@ import warnings
 import numpy
 import pydantic
 
-from balancer.values.payloads import pack_value, unpack_value
-from balancer.values.reader import flatten
-from balancer.wire.encoding import LARGE_BYTES, WireError
-from balancer.wire.payloads import is_marked, split
+from balancer.protocol.values.payloads import pack_value, unpack_value
+from balancer.protocol.values.reader import flatten
+from balancer.protocol.wire.encoding import LARGE_BYTES, WireError
+from balancer.protocol.wire.payloads import is_marked, split
 from balancer.worker.loading.validated_models import Models
 from tests.faults.fuzz.guided.drawn_values import Row, maker
 from tests.faults.fuzz.guided.inputs import Choices, msgpack_mutator, outcome, random_seeds

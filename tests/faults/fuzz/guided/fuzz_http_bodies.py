@@ -4,9 +4,9 @@ import json
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
-import balancer.values.writer  # noqa: F401 (imported now, so that it is instrumented)
+import balancer.protocol.values.writer  # noqa: F401 (imported now, so that it is instrumented)
 from balancer import task
-from balancer.values.payloads import unpack_value
+from balancer.protocol.values.payloads import unpack_value
 from balancer.web.gateway.arguments.description import Description
 from balancer.web.gateway.arguments.form_fields import url_encoded_parts
 from balancer.web.gateway.arguments.signature import Signature

@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pandas
 
-from balancer.values.payloads import pack_plain, pack_value, unpack_value
+from balancer.protocol.values.payloads import pack_plain, pack_value, unpack_value
 from balancer.web.gateway.http_response import encode_json
 from tests.faults.fuzz.guided.inputs import Choices, random_seeds
 from tests.support.values.plain_forms import flattened

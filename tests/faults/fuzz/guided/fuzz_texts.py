@@ -5,8 +5,8 @@ import os
 from zmq.utils import z85
 
 from balancer.config.options import OPTIONS
-from balancer.net.keys.key_file import KeyFileError, format_line, read_secrets
-from balancer.net.keys.token_file import read_tokens
+from balancer.protocol.net.keys.key_file import KeyFileError, format_line, read_secrets
+from balancer.protocol.net.keys.token_file import read_tokens
 from tests.faults.fuzz.guided.inputs import file_with, outcome
 
 KINDS = [*{option.kind.metavar: option.kind for option in OPTIONS}.values()]

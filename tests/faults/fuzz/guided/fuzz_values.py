@@ -1,7 +1,7 @@
 """What is written reads back equal, also in a chunk. The balancer gives the worker's plain form."""
 
-from balancer.values.chunked_items import ItemPacker
-from balancer.values.payloads import pack_value, unpack_value
+from balancer.protocol.values.chunked_items import ItemPacker
+from balancer.protocol.values.payloads import pack_value, unpack_value
 from tests.faults.fuzz.guided.drawn_values import exact, maker
 from tests.faults.fuzz.guided.inputs import Choices, random_seeds
 from tests.support.values.plain_forms import flattened, plain_form

@@ -2,9 +2,9 @@
 
 from contextlib import suppress
 
-from balancer.process.process_state import exit_cause
-from balancer.wire.encoding import WireError
-from balancer.wire.zmtp import curve_handshake, exit_question, kill_order, worker_handshake
+from balancer.protocol.wire.encoding import WireError
+from balancer.protocol.wire.zmtp import curve_handshake, exit_question, kill_order, worker_handshake
+from balancer.system.process.process_state import exit_cause
 from tests.faults.fuzz.guided.inputs import cut, outcome
 from tests.faults.fuzz.samples import CURVE_OPENING, SERVER_OPENINGS
 

@@ -2,9 +2,9 @@
 
 from itertools import combinations
 
-from balancer.core.actions import Forward, ForwardBatch
-from balancer.core.default_limits import Limits
-from balancer.core.vocabulary import Batching, RequestId
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.vocabulary import Batching, RequestId
+from balancer.router.core.actions import Forward, ForwardBatch
 from tests.faults.simulation.checks.attempt_checks import check_forward, check_times
 from tests.faults.simulation.records.batch_rules import room_for
 from tests.faults.simulation.records.core_model import CoreModel

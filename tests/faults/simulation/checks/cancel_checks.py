@@ -1,8 +1,8 @@
 """Checks of cancelled requests: they end without a reply, and a worker that holds only such a
 request is killed."""
 
-from balancer.core import events as ev
-from balancer.core.actions import Forget, Kill
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Forget, Kill
 from tests.faults.simulation.checks.end_checks import check_forget
 from tests.faults.simulation.checks.kill_checks import check_kill
 from tests.faults.simulation.records.core_model import CoreModel

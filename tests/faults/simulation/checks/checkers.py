@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Any
 
-from balancer.core.actions import (
+from balancer.protocol.vocabulary import RequestId
+from balancer.router.core.actions import (
     Action,
     Answer,
     AskIdle,
@@ -28,8 +29,7 @@ from balancer.core.actions import (
     StopWorker,
     WorkerFailing,
 )
-from balancer.core.events import Event
-from balancer.core.vocabulary import RequestId
+from balancer.router.core.events import Event
 from tests.faults.simulation.checks import state_checks
 from tests.faults.simulation.checks.attempt_checks import (
     check_attempt_failed,

@@ -7,7 +7,7 @@ checks also cover weights, fallback pools and overflow. They run only in worlds 
 
 from collections.abc import Iterator
 
-from balancer.core.actions import StartWorker, StopWorker
+from balancer.router.core.actions import StartWorker, StopWorker
 from tests.faults.simulation.records.batch_rules import may_wait_for, up_for
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import Availability, OpenRequest, State, Violation

@@ -1,8 +1,8 @@
 """Checks of the actions that end a request: Answer, Refuse and Forget."""
 
-from balancer.core import events as ev
-from balancer.core.actions import Answer, Forget, Refuse
-from balancer.core.vocabulary import Outcome, Reason, WorkerReply
+from balancer.protocol.vocabulary import Outcome, Reason, WorkerReply
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Answer, Forget, Refuse
 from tests.faults.simulation.checks.overflow_checks import could_overflow
 from tests.faults.simulation.checks.run_checks import ONE_RUN, WAIT_FOR_NO_RUN
 from tests.faults.simulation.checks.session_checks import check_sticky, could_move, has_no_room

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from balancer.core.actions import Answer, Ejected, Refuse
-from balancer.core.vocabulary import AttemptFailure, Reason
+from balancer.protocol.vocabulary import AttemptFailure, Reason
+from balancer.router.core.actions import Answer, Ejected, Refuse
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import OpenRequest, State
 from tests.faults.simulation.situations.situation_predicates import Predicate, worker_of

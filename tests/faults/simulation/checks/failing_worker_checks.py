@@ -11,8 +11,15 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from balancer.core.actions import Action, Ejected, Forward, ForwardBatch, Hedge, WorkerFailing
-from balancer.core.vocabulary import Outcome, WorkerId
+from balancer.protocol.vocabulary import Outcome, WorkerId
+from balancer.router.core.actions import (
+    Action,
+    Ejected,
+    Forward,
+    ForwardBatch,
+    Hedge,
+    WorkerFailing,
+)
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import PROBATION_FROM, TINY_S, State, Violation, Worker
 

@@ -5,8 +5,8 @@ It may use only an idle worker that no waiting request needs.
 
 from collections.abc import Iterator
 
-from balancer.core.actions import Hedge
-from balancer.core.vocabulary import AttemptFailure, RequestId, WorkerId
+from balancer.protocol.vocabulary import AttemptFailure, RequestId, WorkerId
+from balancer.router.core.actions import Hedge
 from tests.faults.simulation.checks.attempt_checks import check_times, check_untried
 from tests.faults.simulation.checks.order_checks import is_preferred
 from tests.faults.simulation.records.batch_rules import may_wait_for, up_for

@@ -1,8 +1,8 @@
 """Checks that a worker is killed exactly at the limit of its attempt, and that its handler unwinds
 exactly if the kill ends all its requests."""
 
-from balancer.core import events as ev
-from balancer.core.actions import Kill
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Kill
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import NEVER, TINY_S, State, Violation, Worker
 

@@ -9,8 +9,9 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from balancer.core import events as ev
-from balancer.core.actions import (
+from balancer.protocol.vocabulary import AttemptFailure, Reason, RequestId, WorkerId
+from balancer.router.core import events as ev
+from balancer.router.core.actions import (
     Action,
     Answer,
     AttemptFailed,
@@ -22,10 +23,9 @@ from balancer.core.actions import (
     Released,
     Replace,
 )
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.pools.worker_states import State
-from balancer.core.requests.wait_log import WaitCause
-from balancer.core.vocabulary import AttemptFailure, Reason, RequestId, WorkerId
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.pools.worker_states import State
+from balancer.router.core.requests.wait_log import WaitCause
 from tests.faults.simulation.checks.checkers import Checkers, Rest
 from tests.faults.simulation.checks.run_checks import ONE_RUN, WAIT_FOR_NO_RUN
 from tests.faults.simulation.records.lane_model import LaneModel, OpenRequest, Run, Worker

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator
 from itertools import chain
 
-from balancer.core.pool_settings import Policy
-from balancer.core.vocabulary import Batching, RequestId
+from balancer.protocol.pool_settings import Policy
+from balancer.protocol.vocabulary import Batching, RequestId
 from tests.faults.simulation.records import sessions
 from tests.faults.simulation.records.batch_rules import fill_until, up_for, waits_in
 from tests.faults.simulation.records.core_model import CoreModel, arrivals_of

@@ -5,8 +5,8 @@ To *shed* a request is to refuse it before it runs. A pool is *behind* from the 
 request too late to meet the deadline, until one of its workers is idle.
 """
 
-from balancer.core.actions import Action, AttemptFailed, Forward, ForwardBatch, Kill, Refuse
-from balancer.core.vocabulary import AttemptFailure, Reason, RequestId
+from balancer.protocol.vocabulary import AttemptFailure, Reason, RequestId
+from balancer.router.core.actions import Action, AttemptFailed, Forward, ForwardBatch, Kill, Refuse
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import (
     TINY_S,

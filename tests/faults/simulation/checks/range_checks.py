@@ -9,9 +9,9 @@ it, and required if they *certainly* do. ``demand_checks.py`` knows more in worl
 
 from collections.abc import Sequence, Set
 
-from balancer.core import events as ev
-from balancer.core.actions import Action, AskIdle, Kill, Refuse, StartWorker, StopWorker
-from balancer.core.vocabulary import Reason, WorkerId
+from balancer.protocol.vocabulary import Reason, WorkerId
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Action, AskIdle, Kill, Refuse, StartWorker, StopWorker
 from tests.faults.simulation.checks.overload_checks import is_shed
 from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.records.lane_model import LaneModel, OpenRequest, Worker

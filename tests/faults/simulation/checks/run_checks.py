@@ -6,9 +6,9 @@ These checks need no model of the core. They also apply to worlds with lanes and
 from collections import defaultdict
 from collections.abc import Sequence
 
-from balancer.core import events as ev
-from balancer.core.actions import Action, Answer, Hedge, Kill, Refuse
-from balancer.core.vocabulary import Reason, RequestId, WorkerId
+from balancer.protocol.vocabulary import Reason, RequestId, WorkerId
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Action, Answer, Hedge, Kill, Refuse
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.worlds.launcher import Launcher
 from tests.faults.simulation.worlds.tasks import Task, forwards_of, process_of

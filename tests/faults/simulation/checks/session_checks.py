@@ -1,7 +1,7 @@
 """Checks of requests with a key: which worker gets them, and the field ``sticky`` of the answer."""
 
-from balancer.core.actions import Answer
-from balancer.core.vocabulary import AttemptFailure, Sticky
+from balancer.protocol.vocabulary import AttemptFailure, Sticky
+from balancer.router.core.actions import Answer
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import (
     AT_ONCE,

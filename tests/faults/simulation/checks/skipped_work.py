@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from balancer.core.dispatcher import Dispatcher
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.simulation.records.records import Violation
 
 

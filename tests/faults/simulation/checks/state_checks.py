@@ -3,8 +3,8 @@ exceeded limits."""
 
 from collections import defaultdict
 
-from balancer.core import events as ev
-from balancer.core.vocabulary import Outcome
+from balancer.protocol.vocabulary import Outcome
+from balancer.router.core import events as ev
 from tests.faults.simulation.checks.kill_checks import next_date
 from tests.faults.simulation.checks.overflow_checks import check_overflowing
 from tests.faults.simulation.records.batch_rules import fill_until, is_due, waits_in

@@ -4,8 +4,8 @@ be."""
 from collections.abc import Iterator
 from itertools import chain
 
-from balancer.core.default_limits import Limits
-from balancer.core.vocabulary import Batching
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.vocabulary import Batching
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import NEVER, TINY_S, OpenRequest, State, Worker
 

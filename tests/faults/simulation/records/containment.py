@@ -11,8 +11,8 @@ Unlike the core, the model keeps no counts of the workers. It looks at all of th
 
 from typing import TYPE_CHECKING
 
-from balancer.core import events as ev
-from balancer.core.vocabulary import AttemptFailure
+from balancer.protocol.vocabulary import AttemptFailure
+from balancer.router.core import events as ev
 from tests.faults.simulation.records.records import Availability, OpenRequest, State, Worker
 from tests.faults.simulation.records.worker_table import WorkerTable
 

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from balancer.core.default_limits import HEDGE_P95, Limits
+from balancer.protocol.default_limits import HEDGE_P95, Limits
 from tests.faults.simulation.records.records import TINY_S
 
 _BURST = 10

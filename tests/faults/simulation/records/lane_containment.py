@@ -7,8 +7,8 @@ So each rule has two forms here: what it certainly forbids, and what it may forb
 from collections.abc import Set
 from typing import TYPE_CHECKING
 
-from balancer.core import events as ev
-from balancer.core.vocabulary import WorkerId
+from balancer.protocol.vocabulary import WorkerId
+from balancer.router.core import events as ev
 from tests.faults.simulation.records.containment import BROKEN_FROM, is_below_a_third
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
-from balancer.core.default_limits import Limits
+from balancer.protocol.default_limits import Limits
 from tests.faults.simulation.records.records import NEVER, OpenRequest, State, Worker
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ A spare slot has no worker at present. The core may start one in it on demand.
 
 from collections.abc import Mapping
 
-from balancer.core import events as ev
-from balancer.core.pool_settings import WorkerRange
+from balancer.protocol.pool_settings import WorkerRange
+from balancer.router.core import events as ev
 
 _FREE = "free"
 _STARTING = "starting"

@@ -6,8 +6,8 @@ Both models use them, each with its own record of a request.
 from collections.abc import Sequence
 from typing import Protocol
 
-from balancer.core.default_limits import Limits
-from balancer.core.events import RequestArrived
+from balancer.protocol.default_limits import Limits
+from balancer.router.core.events import RequestArrived
 
 _FIRST_WAIT_S = 30.0
 

@@ -1,7 +1,7 @@
 """What a worker's reply means for each request that it held, and for its count of bad attempts."""
 
-from balancer.core.events import BatchReplied, ReplyArrived
-from balancer.core.vocabulary import Outcome, RequestId, WorkerReply
+from balancer.protocol.vocabulary import Outcome, RequestId, WorkerReply
+from balancer.router.core.events import BatchReplied, ReplyArrived
 from tests.faults.simulation.records.records import Attempt, Worker
 
 

@@ -1,9 +1,9 @@
 """Rare situations of batches. Each predicate is called before the model notes the event or
 action."""
 
-from balancer.core import events as ev
-from balancer.core.actions import Forward, ForwardBatch, Kill, Refuse
-from balancer.core.vocabulary import AttemptFailure, Batching, Outcome, Reason, RequestId
+from balancer.protocol.vocabulary import AttemptFailure, Batching, Outcome, Reason, RequestId
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Forward, ForwardBatch, Kill, Refuse
 from tests.faults.simulation.checks.end_predicates import last_in_hand, refused
 from tests.faults.simulation.records.batch_rules import fill_until, up_for
 from tests.faults.simulation.records.core_model import CoreModel, arrivals_of

@@ -1,9 +1,9 @@
 """Rare situations of requests that two workers have at the same time."""
 
-from balancer.core import events as ev
-from balancer.core.actions import AttemptFailed, Hedge
-from balancer.core.default_limits import HEDGE_P95
-from balancer.core.vocabulary import Outcome
+from balancer.protocol.default_limits import HEDGE_P95
+from balancer.protocol.vocabulary import Outcome
+from balancer.router.core import events as ev
+from balancer.router.core.actions import AttemptFailed, Hedge
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import OpenRequest
 from tests.faults.simulation.situations.situation_predicates import Predicate, held_request

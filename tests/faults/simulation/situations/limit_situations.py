@@ -3,9 +3,9 @@ model notes the event or action."""
 
 from collections.abc import Callable
 
-from balancer.core import events as ev
-from balancer.core.actions import Answer, Forget, Forward, Kill, Refuse
-from balancer.core.vocabulary import Outcome, Reason
+from balancer.protocol.vocabulary import Outcome, Reason
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Answer, Forget, Forward, Kill, Refuse
 from tests.faults.simulation.checks.end_predicates import refused
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import OpenRequest

@@ -1,6 +1,6 @@
 """Rare situations of requests that leave a full pool."""
 
-from balancer.core.actions import Forward
+from balancer.router.core.actions import Forward
 from tests.faults.simulation.checks.overflow_checks import is_overflow
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.situations.situation_predicates import Predicate

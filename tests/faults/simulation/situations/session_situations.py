@@ -1,7 +1,7 @@
 """Rare situations of requests with a key, which prefer one worker."""
 
-from balancer.core.actions import Answer, Forward
-from balancer.core.vocabulary import Sticky
+from balancer.protocol.vocabulary import Sticky
+from balancer.router.core.actions import Answer, Forward
 from tests.faults.simulation.checks.session_checks import has_no_room
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import OpenRequest

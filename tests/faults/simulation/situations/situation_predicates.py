@@ -6,9 +6,9 @@ A predicate is called just before the model notes the event or the action.
 from collections.abc import Callable
 from typing import Any
 
-from balancer.core import events as ev
-from balancer.core.actions import Forward
-from balancer.core.vocabulary import Outcome
+from balancer.protocol.vocabulary import Outcome
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Forward
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import (
     NEVER,

@@ -5,9 +5,9 @@ A run that never reaches a situation has not tested it, so a long run must reach
 
 from collections.abc import Iterable, Set
 
-from balancer.core import events as ev
-from balancer.core.actions import Action, Answer, Ejected, Forward, Kill, Refuse
-from balancer.core.vocabulary import Reason
+from balancer.protocol.vocabulary import Reason
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Action, Answer, Ejected, Forward, Kill, Refuse
 from tests.faults.simulation.checks import end_predicates as end
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import State

@@ -3,9 +3,9 @@
 from collections import deque
 from typing import TYPE_CHECKING
 
-from balancer.core.actions import Forward, ForwardBatch
-from balancer.core.events import BatchReplied, ReplyArrived
-from balancer.core.vocabulary import Batching, Outcome, WorkerReply
+from balancer.protocol.vocabulary import Batching, Outcome, WorkerReply
+from balancer.router.core.actions import Forward, ForwardBatch
+from balancer.router.core.events import BatchReplied, ReplyArrived
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault
 from tests.faults.simulation.worlds.tasks import Reply, mark_of, reply_of
 from tests.faults.simulation.worlds.world import World

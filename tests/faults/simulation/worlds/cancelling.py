@@ -6,9 +6,9 @@ They are a separate kind of world, so that their draws do not change the seeds o
 from functools import partial
 from random import Random
 
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Event, RequestCancelled
-from balancer.core.vocabulary import RequestId
+from balancer.protocol.vocabulary import RequestId
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import Event, RequestCancelled
 from tests.faults.simulation.checks.cancel_checks import check_stopped
 from tests.faults.simulation.simulator import Result, Simulation
 from tests.faults.simulation.situations.situations import names

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from balancer.core.events import ClientGone, RequestArrived, RequestUnreadable
-from balancer.core.vocabulary import ClientId, RequestId
+from balancer.protocol.vocabulary import ClientId, RequestId
+from balancer.router.core.events import ClientGone, RequestArrived, RequestUnreadable
 from tests.faults.simulation.worlds.scenario import ROUTES, Fault, Scenario
 from tests.faults.simulation.worlds.world import World
 

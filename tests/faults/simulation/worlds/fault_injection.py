@@ -5,7 +5,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from balancer.core.events import (
+from balancer.protocol.vocabulary import Batching, Outcome, RequestId, WorkerId, WorkerReply
+from balancer.router.core.events import (
     BatchReplied,
     Event,
     ReplyArrived,
@@ -14,7 +15,6 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from balancer.core.vocabulary import Batching, Outcome, RequestId, WorkerId, WorkerReply
 from tests.faults.simulation.worlds.launcher import Launcher
 from tests.faults.simulation.worlds.processes import Process
 from tests.faults.simulation.worlds.scenario import (

@@ -5,9 +5,17 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
 
-from balancer.core import events as ev
-from balancer.core.actions import Action, Cancel, Forward, Kill, Released, Replace, WorkerFailing
-from balancer.core.vocabulary import Outcome, RequestId, WorkerId, WorkerReply
+from balancer.protocol.vocabulary import Outcome, RequestId, WorkerId, WorkerReply
+from balancer.router.core import events as ev
+from balancer.router.core.actions import (
+    Action,
+    Cancel,
+    Forward,
+    Kill,
+    Released,
+    Replace,
+    WorkerFailing,
+)
 from tests.faults.simulation.worlds.world import World
 
 POOL = "a"

@@ -12,12 +12,12 @@ from enum import StrEnum
 from functools import partial
 from random import Random
 
-from balancer.core import events as ev
-from balancer.core.actions import Answer, Refuse
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.pool_settings import PoolSettings
-from balancer.core.vocabulary import ClientId, Reason, RequestId
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.pool_settings import PoolSettings
+from balancer.protocol.vocabulary import ClientId, Reason, RequestId
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Answer, Refuse
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.simulation.checks.skipped_work import check_nothing_was_skipped
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.simulator import STEPS_MAX, Result

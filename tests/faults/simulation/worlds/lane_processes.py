@@ -3,15 +3,15 @@
 from enum import StrEnum
 from functools import partial
 
-from balancer.core.actions import Cancel, Forward
-from balancer.core.events import (
+from balancer.protocol.vocabulary import WorkerId
+from balancer.router.core.actions import Cancel, Forward
+from balancer.router.core.events import (
     ReplyArrived,
     WorkerBlocked,
     WorkerClosing,
     WorkerLost,
     WorkerUnblocked,
 )
-from balancer.core.vocabulary import WorkerId
 from tests.faults.simulation.worlds.fault_injection import Links
 from tests.faults.simulation.worlds.processes import Process
 from tests.faults.simulation.worlds.scenario import Behaviour

@@ -4,10 +4,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 
-from balancer.core.actions import Cancel
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import ChunkArrived, Event, WorkerConnected, WorkerReady
-from balancer.core.vocabulary import CHUNK_STATUS, Batching, WorkerId
+from balancer.protocol.vocabulary import CHUNK_STATUS, Batching, WorkerId
+from balancer.router.core.actions import Cancel
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import ChunkArrived, Event, WorkerConnected, WorkerReady
 from tests.faults.simulation.checks.lane_checks import (
     LaneCheckers,
     check_awaited_runs,

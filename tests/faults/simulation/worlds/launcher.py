@@ -3,9 +3,10 @@
 from collections.abc import Callable
 from functools import partial
 
-from balancer.core.actions import Action, Kill, Released, Replace, WorkerFailing
-from balancer.core.default_limits import Limits
-from balancer.core.events import (
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.vocabulary import Batching, WorkerId
+from balancer.router.core.actions import Action, Kill, Released, Replace, WorkerFailing
+from balancer.router.core.events import (
     Event,
     Reconfigured,
     SlotAdded,
@@ -15,7 +16,6 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from balancer.core.vocabulary import Batching, WorkerId
 from tests.faults.simulation.worlds.processes import Process
 from tests.faults.simulation.worlds.scenario import LASTING, Behaviour, Fault, Scenario
 from tests.faults.simulation.worlds.slot_behaviour import draw_batching, draw_fixed_behaviour

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from functools import partial
 
-from balancer.core.actions import Forward, ForwardBatch
-from balancer.core.events import ReplyArrived
-from balancer.core.vocabulary import Batching, Outcome, RequestId, WorkerId
+from balancer.protocol.vocabulary import Batching, Outcome, RequestId, WorkerId
+from balancer.router.core.actions import Forward, ForwardBatch
+from balancer.router.core.events import ReplyArrived
 from tests.faults.simulation.records.records import NEVER, Violation
 from tests.faults.simulation.worlds.batch_work import BatchWork
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault, Scenario

@@ -9,10 +9,10 @@ from dataclasses import replace
 from enum import StrEnum
 from functools import partial
 
-from balancer.core import events as ev
-from balancer.core.actions import Action, AskIdle, Released, StartWorker, StopWorker
-from balancer.core.default_limits import Limits
-from balancer.core.vocabulary import WorkerId
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.vocabulary import WorkerId
+from balancer.router.core import events as ev
+from balancer.router.core.actions import Action, AskIdle, Released, StartWorker, StopWorker
 from tests.faults.simulation.worlds.launcher import Launcher
 from tests.faults.simulation.worlds.processes import Process
 from tests.faults.simulation.worlds.scenario import SCALE_DOWN_AFTER_S, Fault, Scenario, number_of

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Set
 from dataclasses import replace
 from random import Random
 
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.pool_settings import WorkerRange
+from balancer.protocol.pool_settings import WorkerRange
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.simulation.simulator import Result, Simulation
 from tests.faults.simulation.situations.situations import names
 from tests.faults.simulation.tape import Tape, Track

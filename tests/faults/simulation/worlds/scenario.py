@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, TypeVar
 
-from balancer.core.default_limits import HEDGE_P95, Limits
-from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
-from balancer.core.vocabulary import Batching
+from balancer.protocol.default_limits import HEDGE_P95, Limits
+from balancer.protocol.pool_settings import Policy, PoolSettings, WorkerRange
+from balancer.protocol.vocabulary import Batching
 from tests.faults.simulation.tape import Tape, Track
 
 ROUTES = ("img", "text", "none")

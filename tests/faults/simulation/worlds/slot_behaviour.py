@@ -1,6 +1,6 @@
 """Draw the traits that all processes of one slot share."""
 
-from balancer.core.vocabulary import Batching
+from balancer.protocol.vocabulary import Batching
 from tests.faults.simulation.tape import Track
 from tests.faults.simulation.worlds.scenario import Behaviour, Scenario
 

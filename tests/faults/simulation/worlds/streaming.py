@@ -10,7 +10,16 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 
-from balancer.core.actions import (
+from balancer.protocol.vocabulary import (
+    CHUNK_STATUS,
+    END_STATUS,
+    ClientId,
+    Outcome,
+    RequestId,
+    WorkerId,
+    WorkerReply,
+)
+from balancer.router.core.actions import (
     Action,
     Answer,
     CloseStream,
@@ -21,8 +30,8 @@ from balancer.core.actions import (
     Hedge,
     Refuse,
 )
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
+from balancer.router.core.dispatcher import Dispatcher
+from balancer.router.core.events import (
     BatchReplied,
     ChunkArrived,
     ChunkAsked,
@@ -31,15 +40,6 @@ from balancer.core.events import (
     RequestArrived,
     RequestUnreadable,
     StreamClosed,
-)
-from balancer.core.vocabulary import (
-    CHUNK_STATUS,
-    END_STATUS,
-    ClientId,
-    Outcome,
-    RequestId,
-    WorkerId,
-    WorkerReply,
 )
 from tests.faults.simulation.checks.checkers import Checkers, Rest
 from tests.faults.simulation.records.core_model import arrivals_of

@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from balancer.core.actions import Forward, ForwardBatch
-from balancer.core.events import BatchReplied, ReplyArrived
-from balancer.core.vocabulary import Outcome, RequestId, WorkerId, WorkerReply
+from balancer.protocol.vocabulary import Outcome, RequestId, WorkerId, WorkerReply
+from balancer.router.core.actions import Forward, ForwardBatch
+from balancer.router.core.events import BatchReplied, ReplyArrived
 
 Task = Forward | ForwardBatch
 Reply = ReplyArrived | BatchReplied

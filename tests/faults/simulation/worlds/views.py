@@ -10,12 +10,20 @@ from functools import partial
 from math import inf
 from random import Random
 
-from balancer.core import events as ev
-from balancer.core.actions import Answer, AttemptFailed, Cancel, Forget, Forward, Kill, Refuse
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.pool_settings import APP_ROUTE, PoolSettings
-from balancer.core.vocabulary import ClientId, Outcome, RequestId, WorkerId, WorkerReply
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.pool_settings import APP_ROUTE, PoolSettings
+from balancer.protocol.vocabulary import ClientId, Outcome, RequestId, WorkerId, WorkerReply
+from balancer.router.core import events as ev
+from balancer.router.core.actions import (
+    Answer,
+    AttemptFailed,
+    Cancel,
+    Forget,
+    Forward,
+    Kill,
+    Refuse,
+)
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.simulation.checks.skipped_work import check_nothing_was_skipped
 from tests.faults.simulation.records.records import TINY_S, Violation
 from tests.faults.simulation.simulator import Result

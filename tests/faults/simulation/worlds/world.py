@@ -6,8 +6,8 @@ from dataclasses import replace
 from enum import StrEnum
 from heapq import heappop, heappush
 
-from balancer.core.events import Event, WorkerLost
-from balancer.core.vocabulary import RequestId
+from balancer.protocol.vocabulary import RequestId
+from balancer.router.core.events import Event, WorkerLost
 from tests.faults.simulation.tape import Tape, Track
 
 START_AT = 1_000.0

@@ -4,7 +4,7 @@ or without lanes, and with or without ranges."""
 from collections.abc import Set
 from random import Random
 
-from balancer.core.dispatcher import Dispatcher
+from balancer.router.core.dispatcher import Dispatcher
 from tests.faults.simulation.simulator import Result, Simulation
 from tests.faults.simulation.tape import Recording, Tape
 from tests.faults.simulation.worlds.items import ItemSimulation

@@ -6,7 +6,7 @@ import signal
 from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, run_cluster_command
 from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_address

@@ -3,7 +3,7 @@
 import os
 import signal
 
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
 from tests.support.clusters.cluster_processes import children_of
 from tests.support.handlers.curve_gateway_jobs import is_served, receive, send
 from tests.support.machines.key_files import write_keys
@@ -23,7 +23,7 @@ def test_a_removed_key_admits_nobody_but_its_answers_arrive(own_cluster, connect
 
 
 def test_a_key_that_the_balancer_has_not_read_yet_is_not_refused(own_cluster, connect, tmp_path):
-    [balancer], new = children_of(own_cluster.launcher.pid, "balancer.server"), new_secret()
+    [balancer], new = children_of(own_cluster.launcher.pid, "balancer.router"), new_secret()
     with Proxy(own_cluster.address) as proxy:
         os.kill(balancer, signal.SIGSTOP)
         try:
@@ -44,7 +44,7 @@ def test_the_log_says_that_a_refused_file_removes_no_key(own_cluster, connect, t
 
 def test_a_new_balancer_waits_until_the_key_file_can_be_used(own_cluster, connect, tmp_path):
     (tmp_path / "cluster.key").chmod(0o644)
-    [balancer] = children_of(own_cluster.launcher.pid, "balancer.server")
+    [balancer] = children_of(own_cluster.launcher.pid, "balancer.router")
     os.kill(balancer, signal.SIGKILL)
     assert "chmod 600" in own_cluster.wait_for_log("clients with a key cannot connect")
     client = connect(own_cluster)

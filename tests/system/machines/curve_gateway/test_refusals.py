@@ -6,9 +6,9 @@ from contextlib import ExitStack, suppress
 import pytest
 import zmq
 
-from balancer.net.keys.curve import new_secret
-from balancer.remote.curve_gateway.gateway import HANDSHAKES_MAX
-from balancer.wire.zmtp.curve_handshake import GREETING, OPENING_BYTES
+from balancer.protocol.net.keys.curve import new_secret
+from balancer.protocol.wire.zmtp.curve_handshake import GREETING, OPENING_BYTES
+from balancer.router.curve_gateway.gateway import HANDSHAKES_MAX
 from tests.support.fixtures.keyed_cluster import keyed_cluster
 from tests.support.handlers.curve_gateway_jobs import is_served, receive, send
 from tests.support.machines.key_files import write_keys

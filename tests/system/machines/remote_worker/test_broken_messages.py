@@ -5,7 +5,7 @@ import os
 import msgpack
 import zmq
 
-from balancer.net.keys.curve import protect_client
+from balancer.protocol.net.keys.curve import protect_client
 from tests.support.machines.remote_worker import SECRET, linked
 from tests.support.waiting import PATIENCE_S, wait_until
 

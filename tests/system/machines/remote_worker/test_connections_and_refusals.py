@@ -6,9 +6,9 @@ from contextlib import ExitStack, suppress
 import pytest
 import zmq
 
-from balancer.net.keys.curve import new_secret, protect_client, public_key
-from balancer.remote.supervisor.connections import HANDSHAKES_MAX
-from balancer.wire.zmtp.curve_handshake import GREETING
+from balancer.launcher.remote.connections import HANDSHAKES_MAX
+from balancer.protocol.net.keys.curve import new_secret, protect_client, public_key
+from balancer.protocol.wire.zmtp.curve_handshake import GREETING
 from tests.support.machines.remote_worker import SECRET, linked
 from tests.support.waiting import PATIENCE_S
 

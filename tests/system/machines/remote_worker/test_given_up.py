@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from balancer.wire.zmtp.kill_order import encode_order, new_token
+from balancer.protocol.wire.zmtp.kill_order import encode_order, new_token
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.clusters.steps import wait_for_queue

@@ -4,8 +4,8 @@ import sched
 import socket
 import threading
 
-from balancer.server.links import host_names
-from balancer.server.links.host_names import HostNames
+from balancer.router.links import host_names
+from balancer.router.links.host_names import HostNames
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.waiting import PATIENCE_S
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from balancer.control.runtime_directory import path_of
+from balancer.protocol.control.runtime_directory import path_of
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.ports import free_port
 from tests.support.processes import running

@@ -9,7 +9,7 @@ import pytest
 
 import balancer
 from balancer import Client
-from balancer.control import queries
+from balancer.protocol.control import queries
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port

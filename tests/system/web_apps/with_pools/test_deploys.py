@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from balancer.control import queries
+from balancer.protocol.control import queries
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port

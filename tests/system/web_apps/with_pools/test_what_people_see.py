@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from balancer.cli.top import header
 from balancer.cli.top.state_and_keystrokes import Model
 from balancer.client.command_line.addresses import other_addresses
-from balancer.control import queries
-from balancer.control.status_text import render
+from balancer.protocol.control import queries
+from balancer.protocol.control.status_text import render
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, run_cluster_command
 from tests.support.http import HttpClient
 from tests.support.ports import free_port

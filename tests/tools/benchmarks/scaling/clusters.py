@@ -47,7 +47,7 @@ def _cluster(import_s: float, *options: str) -> LaunchedCluster:
 def worker_finder(cluster: LaunchedCluster) -> Callable[[], set[int]]:
     """Return a cheap function that finds the worker processes, also those that start or exit."""
     launcher = cluster.launcher.pid
-    others = {*children_of(launcher, "balancer.server"), *templates_of(launcher)}
+    others = {*children_of(launcher, "balancer.router"), *templates_of(launcher)}
 
     def find() -> set[int]:
         cluster.log()  # empties the pipe

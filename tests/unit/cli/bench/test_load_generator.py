@@ -9,7 +9,7 @@ import pytest
 
 from balancer.cli.bench import load_generator
 from balancer.cli.bench.schedule import BenchPlan
-from balancer.wire.client_request import encode_payload
+from balancer.protocol.wire.client_request import encode_payload
 from tests.support.fakes.fake_balancer import Later, answered, balancing, silence
 from tests.support.ports import free_address, free_port
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

@@ -9,8 +9,8 @@ from balancer.cli.bench.command import progress_line
 from balancer.cli.bench.report import bar, heights, render
 from balancer.cli.bench.results import Run, RunStats, result
 from balancer.cli.bench.schedule import BenchPlan, OpenLoop, schedule_of
-from balancer.text.number_format import duration, number
-from balancer.wire.reply import Reply, Try
+from balancer.protocol.wire.reply import Reply, Try
+from balancer.system.text.number_format import duration, number
 
 KEYS = """
     cluster address started_at took_s interrupted load sent answered unanswered ok failed

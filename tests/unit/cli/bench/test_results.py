@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from balancer.cli.bench.results import INTERRUPTED, SLOTS_MAX, Latencies, RunStats, Timeline
-from balancer.wire.reply import Reply, Try
+from balancer.protocol.wire.reply import Reply, Try
 
 SHARES = (0.5, 0.9, 0.99, 0.999)
 

@@ -2,7 +2,7 @@
 
 from balancer.cli.top.header import bars, values_of
 from balancer.cli.top.styled_text import time_of_day
-from balancer.control.chart_points import Point
+from balancer.protocol.control.chart_points import Point
 
 
 def test_an_invalid_date_is_shown_as_blanks_of_the_same_width() -> None:

@@ -5,7 +5,7 @@ from copy import deepcopy
 import pytest
 
 from balancer.cli.top.state_and_keystrokes import Model
-from balancer.text.run_and_install_commands import TO_TYPE
+from balancer.system.text.run_and_install_commands import TO_TYPE
 from tests.support.fakes.answered_requests import answer
 from tests.support.fakes.fake_cluster import event, worker
 from tests.support.top.screen import NOW, model_of, shown

@@ -7,7 +7,7 @@ import pytest
 
 from balancer.client.call import GRACE_S, PackedRequest
 from balancer.client.connection.connection import Connection
-from balancer.core.vocabulary import Reason
+from balancer.protocol.vocabulary import Reason
 from tests.support.client.connection import advance_until, reply_at_the_deadline, submit
 from tests.support.fakes.fake_balancer import balancing, refused, silence
 from tests.support.waiting import NEVER_S, wait_until

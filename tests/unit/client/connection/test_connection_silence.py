@@ -14,8 +14,8 @@ from balancer.client.call import DEFAULT_TIMEOUT_S, PackedRequest
 from balancer.client.connection import dealer
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dealer import heartbeat_timeout_s
-from balancer.net import listener
-from balancer.net.tcp_liveness import CHECK_INTERVAL_S, has_counters
+from balancer.protocol.net import listener
+from balancer.protocol.net.tcp_liveness import CHECK_INTERVAL_S, has_counters
 from tests.support.processes import running
 from tests.support.waiting import wait_until
 

@@ -8,8 +8,8 @@ import pytest
 from balancer.client.call import HELLO_ID, PackedRequest
 from balancer.client.connection.connection import Connection
 from balancer.client.streams import ClientStreamSteps
-from balancer.core.vocabulary import Reason
-from balancer.wire.encoding import decode_map
+from balancer.protocol.vocabulary import Reason
+from balancer.protocol.wire.encoding import decode_map
 from tests.support.fakes.fake_balancer import answered, refused
 from tests.support.waiting import NEVER_S, wait_until
 from tests.unit.client.connection.plain_router import router

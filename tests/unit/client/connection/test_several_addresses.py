@@ -14,8 +14,8 @@ from balancer.client import AsyncClient, Client
 from balancer.client.call import PackedRequest
 from balancer.client.connection import several_addresses
 from balancer.client.connection.addresses import Target
-from balancer.core.vocabulary import Reason
-from balancer.net.keys.curve import new_secret
+from balancer.protocol.net.keys.curve import new_secret
+from balancer.protocol.vocabulary import Reason
 from tests.support.cluster import LaunchedCluster, run_cluster_command
 from tests.support.fakes.fake_balancer import answered, balancing, held, refused
 from tests.support.machines.key_files import write_keys

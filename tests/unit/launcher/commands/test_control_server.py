@@ -10,10 +10,10 @@ from unittest.mock import Mock
 import pytest
 
 from balancer.config.cluster import Config
-from balancer.control.runtime_directory import RuntimeDirectory
 from balancer.launcher.commands.control_server import ControlConnection, ControlServer
 from balancer.launcher.context import LauncherContext
-from balancer.process.child_process import NoProcess
+from balancer.protocol.control.runtime_directory import RuntimeDirectory
+from balancer.system.process.child_process import NoProcess
 from tests.support.waiting import wait_until
 
 NAME = f"test-control-server-{os.getpid()}"

@@ -8,8 +8,8 @@ from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.loading import from_options
 from balancer.config.pools import PoolConfig
-from balancer.core.default_limits import Limits
 from balancer.launcher.reload.config_reload import refuse_what_cannot_change
+from balancer.protocol.default_limits import Limits
 
 OLD = Config(
     pools=(PoolConfig(name="a", handler="m:a", workers=2), PoolConfig(name="s", handler=None))

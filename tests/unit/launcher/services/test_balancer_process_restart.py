@@ -8,9 +8,9 @@ import pytest
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.core.default_limits import Limits
 from balancer.launcher.services.balancer_process import BalancerProcess
-from balancer.process.event_loop import Loop
+from balancer.protocol.default_limits import Limits
+from balancer.system.process.event_loop import Loop
 from tests.support.clients import asker
 from tests.support.fakes.worker_peers import Peer, peer
 from tests.support.ports import free_address

@@ -8,7 +8,7 @@ import pytest
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
 from balancer.launcher.services.dns_process import DnsProcess
-from balancer.process.event_loop import Loop
+from balancer.system.process.event_loop import Loop
 from tests.support.pings import assert_that_it_answers_pings
 from tests.support.waiting import NEVER_S
 

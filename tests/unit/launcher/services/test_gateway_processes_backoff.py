@@ -5,10 +5,10 @@ from unittest.mock import Mock
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
 from balancer.launcher.services.gateway_processes import HttpProcess
-from balancer.process import restart_policy
-from balancer.process.child_process import NoProcess
-from balancer.process.restart_policy import DELAY_MAX_S
-from balancer.process.timers import Timer
+from balancer.system.process import restart_policy
+from balancer.system.process.child_process import NoProcess
+from balancer.system.process.restart_policy import DELAY_MAX_S
+from balancer.system.process.timers import Timer
 
 
 def test_a_web_server_that_has_been_ready_is_never_given_up(monkeypatch):

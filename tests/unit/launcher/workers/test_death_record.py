@@ -8,7 +8,7 @@ import pytest
 from balancer.launcher.workers.death_record import DeathRecord
 from balancer.launcher.workers.process_end import Ending, Kill, explain_end
 from balancer.launcher.workers.worker_process import Boot, WorkerProcess
-from balancer.process.restart_policy import FAILED_STARTS_MAX, RestartCause
+from balancer.system.process.restart_policy import FAILED_STARTS_MAX, RestartCause
 from tests.support.launcher.machine import Machine
 
 NOW = 1000.0

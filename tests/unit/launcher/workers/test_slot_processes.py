@@ -1,7 +1,7 @@
 """Which process of a slot the balancer connects to, and which ones leave, on a made-up machine."""
 
 from balancer.config.value_types import WorkerCount
-from balancer.core.actions import Answer
+from balancer.router.core.actions import Answer
 from tests.support.launcher.cluster import config_of, simulated
 from tests.unit.launcher.workers.transcripts import lines_with
 

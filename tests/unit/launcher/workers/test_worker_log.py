@@ -8,7 +8,7 @@ from balancer.launcher.workers import worker_log
 from balancer.launcher.workers.process_end import Ending, Kill, explain_end
 from balancer.launcher.workers.worker_log import WorkerLog
 from balancer.launcher.workers.worker_process import Boot
-from balancer.process.restart_policy import RestartCause
+from balancer.system.process.restart_policy import RestartCause
 
 
 class Log:

@@ -7,7 +7,7 @@ import pytest
 
 from balancer.config.value_types import WorkerCount
 from balancer.launcher.workers.slot_states import SlotState
-from balancer.process.restart_policy import FAILED_STARTS_MAX
+from balancer.system.process.restart_policy import FAILED_STARTS_MAX
 from tests.support.launcher.cluster import config_of, simulated
 from tests.unit.launcher.workers.transcripts import ask_to_replace_the_worker, lines_with
 

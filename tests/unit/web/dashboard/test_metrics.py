@@ -15,9 +15,9 @@ from prometheus_client.openmetrics.parser import (
 )
 from prometheus_client.parser import text_string_to_metric_families
 
-from balancer.control.histogram import Histogram
-from balancer.core.pools.worker_states import State
-from balancer.process.restart_policy import RestartCause
+from balancer.protocol.control.histogram import Histogram
+from balancer.router.core.pools.worker_states import State
+from balancer.system.process.restart_policy import RestartCause
 from balancer.web.dashboard.metrics import (
     METRICS,
     REASONS,

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from balancer.control.queries import NotRunning
+from balancer.protocol.control.queries import NotRunning
 from balancer.web.gateway import health
 from balancer.web.gateway.health import Health
 

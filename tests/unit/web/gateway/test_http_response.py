@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from balancer.protocol.wire.reply import Reply, Try
 from balancer.web.gateway.http_response import Refusal, encode_json, to_response
-from balancer.wire.reply import Reply, Try
 
 quick = settings(derandomize=True, deadline=None, max_examples=60)
 values = st.recursive(

@@ -2,9 +2,9 @@
 
 import pytest
 
-from balancer.wire.encoding import unpack
-from balancer.wire.http_messages import status_of
-from balancer.wire.worker_messages import encode_value
+from balancer.protocol.wire.encoding import unpack
+from balancer.protocol.wire.http_messages import status_of
+from balancer.protocol.wire.worker_messages import encode_value
 from balancer.worker.app.response import AppResponse
 
 

@@ -5,10 +5,10 @@ import time
 
 import pytest
 
-from balancer.values.payloads import pack_value
-from balancer.wire import worker_messages
-from balancer.wire.task import Task
-from balancer.wire.worker_reply import decode_worker_reply
+from balancer.protocol.values.payloads import pack_value
+from balancer.protocol.wire import worker_messages
+from balancer.protocol.wire.task import Task
+from balancer.protocol.wire.worker_reply import decode_worker_reply
 from balancer.worker.calls.decoding import TaskRefused, request_of
 from balancer.worker.handler import Handler
 from tests.support.waiting import NEVER_S

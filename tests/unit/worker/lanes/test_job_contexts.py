@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from balancer.process.threads.stacks import stacks_of_other_threads
+from balancer.system.process.threads.stacks import stacks_of_other_threads
 from balancer.worker.lanes.job_contexts import context_of_job, possible_contexts
 from tests.support.waiting import PATIENCE_S
 

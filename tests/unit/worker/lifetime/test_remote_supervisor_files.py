@@ -4,8 +4,8 @@ import math
 from contextlib import closing
 from pathlib import Path
 
-from balancer.net.keys.socket_paths import socket_path
-from balancer.wire.zmtp.kill_order import TOKEN_BYTES
+from balancer.protocol.net.keys.socket_paths import socket_path
+from balancer.protocol.wire.zmtp.kill_order import TOKEN_BYTES
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets
 
 

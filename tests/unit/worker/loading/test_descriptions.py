@@ -7,8 +7,8 @@ from types import ModuleType
 import pydantic
 import pytest
 
+from balancer.protocol.wire.size_limits import DESCRIPTIONS_BYTES_MAX
 from balancer.web.gateway.openapi import Description
-from balancer.wire.size_limits import DESCRIPTIONS_BYTES_MAX
 from balancer.worker.loading.descriptions import describe_handler
 
 TEXT, INTEGER, BOOLEAN = {"type": "string"}, {"type": "integer"}, {"type": "boolean"}

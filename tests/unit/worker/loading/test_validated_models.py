@@ -14,8 +14,8 @@ import pytest
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, RootModel, SecretStr
 
 from balancer import BadRequest, register_type
-from balancer.values.payloads import pack_value, unpack_value
-from balancer.wire.encoding import WireError
+from balancer.protocol.values.payloads import pack_value, unpack_value
+from balancer.protocol.wire.encoding import WireError
 from balancer.worker.loading.validated_models import Models
 from balancer.worker.loading.validation import argument_validator
 from tests.support.values.plain_forms import flattened, plain_form

@@ -5,7 +5,7 @@ from io import BytesIO
 
 import pytest
 
-from balancer.values.payloads import pack_plain
+from balancer.protocol.values.payloads import pack_plain
 from balancer.web.gateway.large_bodies.packing import pack_large
 
 FILE = random.Random(0).randbytes(100_001)

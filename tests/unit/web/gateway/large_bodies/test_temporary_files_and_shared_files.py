@@ -8,8 +8,8 @@ from contextlib import closing
 
 import pytest
 
-from balancer.core.default_limits import Limits
 from balancer.errors.handler import BadRequest
+from balancer.protocol.default_limits import Limits
 from balancer.web.gateway.large_bodies.shared_files import SharedFiles
 from balancer.web.gateway.large_bodies.temporary_files import (
     DISK_BYTES_MAX,

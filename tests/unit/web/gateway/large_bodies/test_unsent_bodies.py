@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from balancer.core.default_limits import Limits
+from balancer.protocol.default_limits import Limits
 from balancer.web.gateway.large_bodies import unsent_bodies
 from balancer.web.gateway.large_bodies.temporary_files import NoRoom, TemporaryFiles
 from balancer.web.gateway.large_bodies.unsent_bodies import UnsentBodies, UnsentBody

@@ -1,0 +1,1 @@
+"""What the processes agree on: messages, values, sockets, limits and commands."""

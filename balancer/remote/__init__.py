@@ -1,1 +1,0 @@
-"""Encrypted access from other machines: a gateway for clients, and a supervisor for workers."""

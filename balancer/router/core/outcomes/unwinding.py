@@ -1,0 +1,34 @@
+"""Decide whether a handler may *unwind*, that is, run its ``finally`` and ``with`` blocks, before
+its worker is killed.
+
+A *run* is one worker's work on a request or batch. A run may unwind only if the kill ends each of
+its requests. Otherwise a ``finally`` block could delete the input that the next run needs. And if a
+request has ended earlier, the block could delete the result of a call that its client has made
+since.
+
+Two kinds of process never unwind: a process that runs several requests at once (``--concurrency``),
+and a process that still runs a request from before a restart of the balancer.
+"""
+
+from balancer.router.core.pools.pool import Worker
+from balancer.router.core.requests.request_lifecycle import Request
+from balancer.router.core.scheduling.attempts import count_declined
+
+
+def is_last_run(request: Request, worker: Worker) -> bool:
+    """Return True if an open request, whose attempt in this worker has just failed, has no other
+    attempt and will get none. An earlier run that could not be ended does not count."""
+    if request.runs.has_running_attempt:
+        return False
+    return request.runs.refusal is not None or has_used_retries(request, worker)
+
+
+def has_used_retries(request: Request, worker: Worker) -> bool:
+    """Return True if the request has used up its ``@task(retries=…)``, so that every further worker
+    would refuse to run it. This is certain only if no other pool serves the request, because
+    another pool's handler may have another limit."""
+    limits = worker.task_retries or {}
+    retries = limits.get((request.arrival.route or "").rpartition("/")[2], limits.get(""))
+    if retries is None or request.placement.pools != (worker.pool,):
+        return False
+    return request.runs.attempts - count_declined(request, worker.pool) > retries

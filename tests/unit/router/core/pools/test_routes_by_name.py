@@ -1,0 +1,176 @@
+"""Which pools the name of a function or a pool selects."""
+
+from dataclasses import replace
+
+import pytest
+
+from balancer.protocol.default_limits import Limits
+from balancer.protocol.pool_settings import PoolSettings
+from balancer.router.core.events import Reconfigured, RequestsArrived
+from balancer.router.core.pools.all_pools import Pools
+from balancer.router.core.pools.functions import Functions
+from balancer.router.core.pools.routes import Routes
+from tests.support.core.story import Story, connects, dies, ready, request
+
+ONE_FRAME = PoolSettings(header=False)
+
+
+def pool(handler, **settings):
+    """Return the settings and the functions of a pool whose worker is ready."""
+    module, _, name = handler.partition(":")
+    return PoolSettings(handler_name=name, **settings), Functions((name,), (module,))
+
+
+def starting(handler, **settings):
+    return pool(handler, **settings)[0], None
+
+
+def selected(route, module=None, **pools):
+    order = Pools(pools, {name: settings for name, (settings, _) in pools.items()}).order
+    for one in order:
+        one.functions = pools[one.name][1]
+    return " ".join(one.name for one in Routes(order).assign(route, module=module))
+
+
+@pytest.mark.parametrize(
+    ("route", "expected"),
+    [
+        ("lookup", "near far"),
+        ("delete", "cleaner"),
+        ("near", "near far"),
+        ("far", "far"),
+        ("cleaner", "cleaner"),
+        ("lokup", ""),
+        ("img/lookup", ""),
+        (None, "near cleaner far"),
+    ],
+)
+def test_a_name_selects_only_pools_of_one_function_name(route, expected):
+    pools = {"near": pool("a:lookup"), "cleaner": pool("a:delete"), "far": pool("b:lookup")}
+    assert selected(route, **pools) == expected
+
+
+def test_the_only_pool_gets_no_other_name():
+    assert [selected(name, a=pool("m:square")) for name in ("square", "a", "cube")] == [
+        "a",
+        "a",
+        "",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("route", "expected"),
+    [("predict", "old new"), ("predict_v2", "old new"), ("new", "new"), ("delete", "")],
+)
+def test_pools_with_weights_are_versions_of_one_function(route, expected):
+    pools = {"old": pool("m:predict", weight=3), "new": pool("m:predict_v2", weight=1)}
+    assert selected(route, **pools) == expected
+
+
+def test_a_later_function_is_the_fallback_of_a_route_with_its_name():
+    task, plain = pool("cache:lookup", routes=("lookup",)), pool("source:lookup")
+    assert selected("lookup", task=task, plain=plain) == "task plain"
+    assert selected("lookup", plain=plain, task=task) == "task"
+
+
+def test_a_pool_with_routes_has_no_other_names():
+    assert [selected(name, a=pool("m:f", routes=("img",))) for name in "af"] == ["", ""]
+
+
+@pytest.mark.parametrize(
+    ("module", "expected"),
+    [
+        ("shop.images", "images videos"),
+        ("images", "images videos"),
+        ("src.shop.images", "images videos"),
+        ("videos", "videos"),
+        ("ages", ""),
+        ("other.images", ""),
+        ("videos.Editor", ""),
+    ],
+)
+def test_a_call_of_a_function_begins_at_that_function(module, expected):
+    pools = {"images": pool("shop.images:process"), "videos": pool("videos:process")}
+    assert selected("process", module, **pools) == expected
+
+
+def test_a_namesake_gets_no_call_while_the_functions_pool_starts():
+    pools = {"images": starting("images:process"), "videos": pool("videos:process")}
+    assert selected("process", "images", **pools) == "images"
+
+
+@pytest.mark.parametrize(("module", "expected"), [("m", "old new"), ("other", "")])
+def test_a_namesake_is_refused_beside_weights(module, expected):
+    pools = {"old": pool("m:predict", weight=3), "new": pool("n:predict_v2", weight=1)}
+    assert selected("predict", module, **pools) == expected
+
+
+def test_the_configuration_may_give_a_functions_name_to_another_one():
+    assert selected("price", "shop", price=pool("m:compute")) == "price"
+    assert selected("price", "shop", a=pool("m:compute", routes=("price",))) == "a"
+
+
+def test_a_pool_for_every_route_gets_no_call_of_a_function_that_is_served():
+    assert selected("f", "m", own=pool("m:f"), rest=pool("m:g", routes=("*",))) == "own"
+
+
+def test_an_unknown_name_is_refused_once_all_handlers_have_loaded():
+    one, two = PoolSettings(handler_name="delete"), PoolSettings(handler_name="preview")
+    settings = {"one": one, "two": replace(two, routes=("*",))}
+    story = Story(pools={"one": "a", "two": "-b"}, settings=settings)
+    assert story.at(1000.0, request(1, route="preveiw")) == []
+    loaded = Reconfigured(Limits(), ("one", "two"), {"one": one, "two": two})
+    assert story.at(1000.0, loaded) == ["1 <- 404 no_route"]
+    assert "the pools serve the routes delete, one, preview, two:" in story.refusal().detail
+
+
+def comes_up_with(worker, handler, routes=()):
+    modules = (handler.partition(":")[0],)
+    return connects(worker), replace(ready(worker), handler=handler, routes=routes, modules=modules)
+
+
+def remote(slots="-a"):
+    return Story(pools={"far": slots}, settings={"far": ONE_FRAME})
+
+
+def test_a_call_waits_until_a_remote_worker_has_told_its_functions():
+    story = remote()
+    assert story.at(1000.0, request(1, route="rotate"), request(2, route="crop")) == []
+    told = story.at(1000.1, *comes_up_with("a", "m:Pictures", ("crop", "resize")))
+    assert sorted(told) == ["1 <- 404 no_route", "2 -> a (attempt 1)"]
+
+
+def test_the_refusal_of_a_namesake_names_the_fix():
+    story = remote()
+    story.at(1000.0, *comes_up_with("a", "images:process"))
+    assert story.at(1000.1, request(1, route="process", module="videos")) == ["1 <- 404 no_route"]
+    assert story.refusal().detail == (
+        "the cluster's 'process' is not the one from 'videos': serve that function, or call the "
+        "cluster's with function('process')"
+    )
+
+
+def test_endpoints_with_different_handlers_have_no_function_name():
+    story = remote("-a -b")
+    story.at(1000.0, *comes_up_with("a", "m:square"), *comes_up_with("b", "m:cube"))
+    assert story.at(1000.1, request(1, route="cube")) == ["1 <- 404 no_route"]
+    story.at(1000.2, dies("a"), *comes_up_with("a#2", "m:cube"))
+    assert story.at(1000.3, request(2, route="cube")) == ["2 -> b (attempt 1)"]
+
+
+@pytest.mark.parametrize(
+    ("header", "expected"), [(True, "1 -> a (attempt 1)"), (False, "1 <- 404 no_route")]
+)
+def test_a_foreign_worker_gets_any_name_only_if_it_can_read_it(header, expected):
+    story = Story(pools={"far": "a"}, settings={"far": PoolSettings(header=header)})
+    assert story.at(1000.0, request(1, route="crop")) == [expected]
+
+
+def test_calls_that_arrive_together_each_go_to_their_own_function():
+    settings = {name: PoolSettings(handler_name=name) for name in "fg"}
+    story = Story(pools={"f": "a", "g": "b"}, settings=settings)
+    story.at(1000.0, request(1, route="f"))
+    arrivals = RequestsArrived(
+        (request(2, route="f"), request(3, route="g"), request(4, route="h"))
+    )
+    assert story.at(1000.0, arrivals) == ["3 -> b (attempt 1)", "4 <- 404 no_route"]
