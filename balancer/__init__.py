@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 # Increase the version for each release: pip does not replace a package by one with the same
 # version.
-__version__ = "0.68.0"
+__version__ = "0.69.0"
 
 __all__ = [
     "AsyncClient",

@@ -98,8 +98,7 @@ class Lane(TempDirOwner):
         remaining_s = self.task.remaining_s
         return math.inf if remaining_s is None else self.began_at + remaining_s
 
-    # --- for the lane server
-    # ---------------------------------------------------------------------------
+    # --- for the lane server ----------------------------------------------------------------------
 
     def deliver(self, message: Task | None) -> None:
         """Queue a message from the balancer for this request, and wake the code that waits for it.

@@ -13,6 +13,7 @@ def test_each_text_has_its_wording():
         "DRAIN_TIMEOUT": "drain_timeout",
         "MAX_BODY": "max_body",
         "TRY_TIMEOUT": "try_timeout",
+        "RESULT_TOO_LARGE": r"result of \d+ (bytes|chunks) is above max_body ",
         "NOT_FOR_BATCH": (
             "chunksize is not for a handler with batch(): leave it out, and raise window"
         ),

@@ -19,7 +19,7 @@ TABLES = "\n".join(
     for line in PAGE.split("## A first reading")[1].split("\n## ")[0].splitlines()
     if line.startswith("|") and not line.startswith("| tables without code")
 )
-FIRST_READING = re.findall(r"`(core/[\w/]+\.py)", TABLES)
+FIRST_READING = re.findall(r"`(router/core/[\w/]+\.py)", TABLES)
 CORE = [file.relative_to(PACKAGE).as_posix() for file in PACKAGE.glob("router/core/**/[!_]*.py")]
 SKIPPED = [file for file in CORE if file not in FIRST_READING]
 
