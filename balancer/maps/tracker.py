@@ -170,9 +170,10 @@ class Tracker:
                 is_late = self._is_closed.is_set()
                 unstored = 0 if is_late else _add_to(self._journal, keys, results)
             # The map has ended early, but an Executor lets the calls finish that have begun.
+            # The lock waits for ``_close``, which may still have the file open.
             if is_late and os.path.exists(self._path):
-                with suppress(JournalError), closing(self._open(wait_s=0)) as journal:
-                    _add_to(journal, keys, results)
+                with self._file_lock, suppress(JournalError), closing(self._open(wait_s=0)) as file:
+                    _add_to(file, keys, results)
         self._count(len(keys), unstored=unstored)
 
     def _count(self, ended: int, failed: int = 0, stored: int = 0, unstored: int = 0) -> None:

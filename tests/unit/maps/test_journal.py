@@ -4,7 +4,7 @@ import os
 import sqlite3
 from concurrent.futures import Future
 from contextlib import closing
-from threading import Lock
+from threading import Lock, Thread
 
 import pytest
 
@@ -96,6 +96,27 @@ def test_a_failure_that_pickle_refuses_is_listed_once_by_its_text(path):
         run(path, [lock], fail)
     [(given, error)] = Journal(path).failures()
     assert (given, type(error), str(error)) == (repr(lock), RuntimeError, "Unloadable('bad')")
+
+
+def test_a_call_that_ends_while_the_journal_is_being_closed_is_stored(path, monkeypatch):
+    failed, running = calls = [Future(), Future()]
+    failed.set_exception(ValueError("bad"))
+    running.set_running_or_notify_cancel()
+    ending, close = Thread(target=running.set_result, args=["late"]), journal.OpenJournal.close
+
+    def close_slowly(self):
+        monkeypatch.undo()
+        ending.start()
+        ending.join(0.2)  # time to try the file while it is still locked
+        close(self)
+
+    monkeypatch.setattr(journal.OpenJournal, "close", close_slowly)
+    tracking = Tracking(path, False, None, "work", None)
+    tracker = Tracker(tracking, lambda _: calls.pop(0), lambda call, _: [call.result()])
+    with pytest.raises(ValueError, match="bad"):
+        list(tracker.run(MapResults(None, None, None, False), zip([1, 2]), 1, True))
+    ending.join()
+    assert run(path, [2]) == (["late"], [])
 
 
 def test_a_function_that_cannot_be_recognised_is_refused(path):
