@@ -117,6 +117,8 @@ class OpenJournal:
                 execute("UPDATE seen SET count = count + 1 WHERE digest = ?", [digest])
                 [[count]] = execute("SELECT count FROM seen WHERE digest = ?", [digest])
             key = digest + count.to_bytes(6)
+            if self.is_new:  # no key occurs twice in a run, so save the query
+                return key, NOT_STORED
             rows = execute("SELECT result FROM results WHERE key = ?", [key + self._bound])
             row = rows.fetchone()
         # If the result cannot be loaded, for example because its class is gone, run the input.
