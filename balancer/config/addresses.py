@@ -36,9 +36,8 @@ def is_dns_name(endpoint: str) -> bool:
 def read_endpoint(text: str, ports_max: int) -> list[str]:
     """Return the addresses that an endpoint stands for, or raise ValueError.
 
-    An *endpoint* tells the cluster where to find workers that it does not start itself. It is a tcp
-    or ipc address, or ``dns://NAME:PORT``. It may have a range of ports such as ``6001-6008``,
-    which gives one address for each port.
+    An endpoint is a tcp or ipc address, or ``dns://NAME:PORT``. It may have a range of ports such
+    as ``6001-6008``, which gives one address for each port.
     """
     found = re.fullmatch(r"((?:tcp|dns)://.*):([0-9]{1,5})-([0-9]{1,5})", text)
     if not found:

@@ -3,8 +3,6 @@
 With ``overtime``, a worker could go on after ``try_timeout`` for as long as its client waited.
 Without it, the worker was killed ``hang_kill_after`` later, by default a fifth of ``try_timeout``.
 Both are converted to the limit at which the worker was killed. ``req_rep_only`` is dropped.
-
-A *draft* is a dict with the parsed keys of one pool, before the defaults are filled in.
 """
 
 from collections.abc import Mapping, Sequence

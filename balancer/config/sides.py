@@ -1,11 +1,9 @@
 """Divide the pools of a cluster with a web application (``--app``) into two groups, its *sides*.
 
 One side has the pools that run the application, and HTTP requests reach only these. The other side
-has the pools of plain functions, which are *behind* the application. Function calls, from the
+has the pools of plain functions, which are behind the application. Function calls, from the
 application or from other clients, reach only those. This module alone decides a pool's side; other
 code reads ``is_behind_app``.
-
-A *draft* is a dict with the parsed keys of one pool, before the defaults are filled in.
 """
 
 from collections.abc import Mapping, Sequence

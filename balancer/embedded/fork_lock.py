@@ -1,4 +1,4 @@
-"""Keep other threads from forking while a ``Cluster`` starts its child process, the *launcher*.
+"""Keep other threads from forking while a ``Cluster`` starts its launcher.
 
 During that start, this process briefly holds the launcher's ends of the pipes and the socket
 between the two. A child that is forked at that moment would inherit those ends. We wait for them to

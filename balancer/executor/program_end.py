@@ -1,8 +1,4 @@
-"""End each ``Executor`` with the program: finish its open calls, then end its workers.
-
-An *open* call is submitted but not finished. A *manager* is the object that runs the calls of one
-Executor.
-"""
+"""End each ``Executor`` with the program: finish its open calls, then end its workers."""
 
 import os
 import sys

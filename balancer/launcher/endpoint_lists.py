@@ -1,7 +1,6 @@
 """The current worker addresses of each pool, which commands, DNS and Dask can change.
 
-An *endpoint* is the address of a worker that the launcher does not start itself. Each endpoint
-fills a *slot*, a numbered place in its pool, which gives the worker its name.
+Each endpoint fills a slot of its pool, which gives the worker its name.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,8 +1,5 @@
 """The interface for starting and stopping workers, which ``WorkerSupervisor`` implements for this
 machine and ``DaskProcess`` for Dask.
-
-A *slot* is a worker's place in its pool. A pool with a *range* (``-w 0..8``) grows and shrinks on
-demand. Its *spare* slots have no worker until the balancer asks for one.
 """
 
 from typing import Protocol

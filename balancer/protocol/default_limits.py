@@ -1,9 +1,4 @@
-"""The configurable limits of the balancer: timeouts, queue sizes, retries and batches.
-
-An *attempt* is one forwarding of a request to a worker. A *slot* is a worker's place in its pool. A
-worker is *in rotation* while it is idle, or busy with an attempt that has not timed out. An
-*ejected* worker is taken out of the rotation for a while, because it has failed repeatedly.
-"""
+"""The configurable limits of the balancer: timeouts, queue sizes, retries and batches."""
 
 from dataclasses import dataclass
 
@@ -87,9 +82,8 @@ class Limits:
     """How long a request waits for more requests to fill its batch. This applies only to handlers
     that take a whole batch in one call."""
     hedge_after: float | str | None = None
-    """After how many seconds a slow request is *hedged*: sent to a second worker while the first
-    goes on. HEDGE_P95 stands for the time in which 95 % of the pool's recent requests were done.
-    None turns hedging off."""
+    """After how many seconds a slow request is hedged. HEDGE_P95 stands for the time in which 95 %
+    of the pool's recent requests were done. None turns hedging off."""
     tries_per_hedge: int = 50
     """How many ordinary attempts a pool must make for each hedge. With 50, hedging adds at most 2 %
     to the attempts."""
@@ -127,8 +121,8 @@ class Limits:
 
 
 ITEMS_SHARE_OF_DRAIN = 0.8
-"""While the cluster shuts down, jobs of ``map`` and ``submit`` (*items*) are normally started only
-during this fraction of ``drain_timeout``. The remaining time lets the started jobs finish."""
+"""While the cluster shuts down, items are normally started only during this fraction of
+``drain_timeout``. The remaining time lets the started jobs finish."""
 RANGE_STICKY_WAIT_S = 0.05
 """The default of ``sticky_wait`` in a pool with a range of workers. Such a pool does not grow for a
 request that waits for its session's worker, and its sessions move whenever its size changes."""

@@ -1,7 +1,7 @@
 """The settings of a pool that decide where requests go: routes, weight, policy and others.
 
-A *route* is a name in a request that selects the pools that may serve it. A pool lists the routes
-that it serves as *patterns*, each of which is a whole route or has one ``*`` for any text.
+A pool lists the routes that it serves as *patterns*, each of which is a whole route or has one
+``*`` for any text.
 """
 
 from collections.abc import Mapping, Sequence

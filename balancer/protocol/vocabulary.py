@@ -1,21 +1,4 @@
-"""The ids, enumerations and replies that the core's events and actions are made of.
-
-These terms are used here, and in ``events.py``, ``timer_events.py`` and ``actions.py``:
-
-- An *attempt* is one forwarding of a request to a worker.
-- A *slot* is a worker's place in its pool. One process after another fills the slot.
-- A *lane* is the place for one request in a worker process that runs several requests at once
-  (``--concurrency``).
-- A *stream* is a result that a worker sends in *chunks*, each when the client asks for it.
-- A pool with a *range* starts and stops workers as the load requires. A slot of such a pool is
-  *spare* while it has no worker.
-- A *run* is a handler's work on a request, which can go on after its attempt has timed out. A run
-  *unwinds* if its ``finally`` and ``with`` blocks are run before its process is killed.
-- The *launcher* is the cluster's main process, which starts and replaces the local workers. A
-  worker that somebody else starts is reached at an *endpoint*, its configured address.
-- An *item* is a job of ``map`` or ``submit``, whose timeout begins when a worker starts on it.
-- Requests with the same *session key* go to the same worker if possible: the key's *usual worker*.
-"""
+"""The ids, enumerations and replies that the core's events and actions are made of."""
 
 from dataclasses import field
 from enum import StrEnum

@@ -1,12 +1,6 @@
 """Add workers to their pools and remove them as the configured worker addresses change.
 
-An *endpoint* is the address of a worker that the launcher has not started itself. Either the user
-has started that worker, or an *engine* has: a system such as Dask, which runs workers on other
-machines for this cluster. A *slot* is the named place of one worker in its pool, and the *core* is
-the part of the balancer that schedules requests.
-
-The *launcher* is the balancer's parent process, which starts the local workers and sends the
-configuration. A *supervisor* is a process on a remote worker's machine that restarts that worker.
+The workers at these addresses were started by the user, or by the engine on Dask.
 """
 
 from collections.abc import Container

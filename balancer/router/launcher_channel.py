@@ -1,8 +1,4 @@
-"""The balancer's end of its channel to the launcher.
-
-The launcher is the balancer's parent process. It starts and kills workers, writes the log, and
-replaces the balancer if the balancer dies.
-"""
+"""The balancer's end of its channel to the launcher."""
 
 import selectors
 import socket
@@ -89,8 +85,7 @@ class LauncherChannel:
 
 
 def slot_event(command: AddSlot | RemoveSlot | RetireSlot | SpareSlot | VacateSlot) -> ev.Event:
-    """Convert a launcher command that changes a worker's place in its pool (its slot) into an event
-    for the balancer's scheduler."""
+    """Convert a launcher command that changes a slot into an event for the core."""
     match command["op"]:
         case "add":
             return ev.SlotAdded(command["slot"], command["pool"])

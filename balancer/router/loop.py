@@ -1,24 +1,23 @@
 """The balancer's main loop, and the launcher's commands to it.
 
-The balancer handles all requests in one thread. ``_serve`` waits for *events*, such as a client's
+The balancer handles all requests in one thread. ``_serve`` waits for events, such as a client's
 request or a worker's reply, and each event goes through four steps:
 
 1. ``Transport`` reads the sockets of clients and workers, and creates the event.
-2. ``Dispatcher``, the *core*, decides what to do. It does no I/O itself, but returns *actions*,
-   such as "forward this request to that worker" or "answer this client".
+2. The core's ``Dispatcher`` decides what to do. It does no I/O itself, but returns actions, such as
+   "forward this request to that worker" or "answer this client".
 3. ``Transport`` performs the actions.
 4. ``Monitoring`` counts the actions, and creates the lines for the log.
 
 ``_handle`` runs steps 2 to 4 for an event. ``_expire`` runs them when a timer of the core is due,
 such as the timeout of an attempt.
 
-The balancer starts and kills no process. Its parent, the *launcher*, does that, and the two
-exchange the messages of ``protocol/control/balancer_protocol.py``. ``_on_command`` carries out the
-launcher's commands, mostly by turning them into events for the core. In the other direction,
-``WorkerChanges`` tells the launcher which workers are ready, lost or to be killed.
+The balancer starts and kills no process. The launcher does that, and the two exchange the messages
+of ``protocol/control/balancer_protocol.py``. ``_on_command`` carries out the launcher's commands,
+mostly by turning them into events for the core. In the other direction, ``WorkerChanges`` tells the
+launcher which workers are ready, lost or to be killed.
 
-A *slot* is the named place of one worker in its pool. The launcher announces the slots of its own
-workers. For workers that run elsewhere, at configured addresses (*endpoints*), ``EndpointSlots``
+The launcher announces the slots of its own workers. For workers at endpoints, ``EndpointSlots``
 adds and removes the slots.
 """
 

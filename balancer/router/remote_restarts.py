@@ -1,20 +1,18 @@
 """Restart workers on other machines, one at a time in each pool.
 
-A remote worker with a key file runs under a *supervisor*, a process on its machine that can restart
-it. The balancer sends *orders* for the supervisor over its connection (*link*) to the worker, and
-the worker answers each order with its current state. There are two reasons for a restart. One is
-the *command*: the user has run ``restart`` or ``reload``, and the launcher (the balancer's parent
-process) has passed that on. The other is *recycling*: the worker has reached a limit of its pool,
-such as ``max_requests``, or its handler keeps failing.
+The balancer sends orders for a worker's supervisor over its link to the worker, and the worker
+answers each order with its current state. There are two reasons for a restart. One is the
+*command*: the user has run ``restart`` or ``reload``, and the launcher has passed that on. The
+other is recycling: the worker has reached a limit of its pool, such as ``max_requests``, or its
+handler keeps failing.
 
-The restart of one worker is called its *turn*, whose steps are in ``restart_turn.py``. A turn
-begins with an *import test*, in which the supervisor checks that the handler's code can be
-imported. A *slot* is a worker's named place in its pool, and outlasts the restart. To *vacate* a
-worker means to give it no new requests.
+The restart of one worker is called its turn, whose steps are in ``restart_turn.py``. A turn begins
+with an *import test*, in which the supervisor checks that the handler's code can be imported. To
+*vacate* a worker means to give it no new requests.
 
 A worker that is not connected during a command has *missed* that restart, and may still run the old
 code. When it connects again, it is restarted before it gets any request. Until then, its
-``WorkerReady`` event is *held back* from the *core*, the balancer's scheduler.
+``WorkerReady`` event is *held back* from the core.
 """
 
 from time import monotonic

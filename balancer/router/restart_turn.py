@@ -1,8 +1,6 @@
 """The steps of one remote worker's restart, which is called its *turn*.
 
-A remote worker runs under a *supervisor*, a process on its machine that restarts it. The balancer
-sends *orders* for the supervisor over its connection (*link*) to the worker, and the worker answers
-each order with its current state. A turn has three steps:
+A turn has three steps:
 
 1. TESTING: the supervisor tests whether the handler's code can be imported. The worker keeps
    serving.
@@ -77,7 +75,7 @@ import test, and requests have their own deadlines."""
 
 
 class Slot(NamedTuple):
-    """The present state of the worker's place in its pool, and the limits of that pool."""
+    """The present state of the worker's slot, and the limits of its pool."""
 
     worker: WorkerId | None
     """The id of the link to the ready process, old or new. None while there is no such process."""

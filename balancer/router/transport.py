@@ -1,10 +1,8 @@
 """The balancer's I/O: turn what arrives on sockets into events, and perform the core's actions.
 
-The *core*, the balancer's scheduler, makes all decisions, but touches no socket. ``Transport``
-stands between the core and the network. ``poll`` waits for input and yields *events*, such as "a
-request has arrived". ``perform`` carries out the *actions* that the core returns, such as "forward
-this request to that worker". The details are in two parts: the *frontend* has the connections to
-clients, and the *links* are the connections to workers.
+``Transport`` stands between the core, which touches no socket, and the network. ``poll`` waits for
+input and yields events, and ``perform`` carries out the actions that the core returns. The details
+are in two parts: the *frontend* has the connections to clients, and the links lead to the workers.
 
 Descriptors stay registered from one poll to the next, and only the ready ones are handled. So an
 iteration of the main loop does not get slower with the number of idle workers.

@@ -1,14 +1,7 @@
 """Tell the launcher which workers are ready, lost or released, and which it must start or stop.
 
-The launcher is the process that starts and kills workers. The *core* is the part of the balancer
-that schedules requests. It *releases* a worker by disconnecting from it once it is idle and not
-needed.
-
-For a worker at an *endpoint*, a configured address where the launcher has not started it, two parts
-of the balancer are told as well: ``EndpointSlots`` keeps the worker's place in its pool, and
-``endpoint_reconnect.py`` connects to the worker again.
-
-A *link* is the balancer's connection to one worker process.
+For a worker at an endpoint, two parts of the balancer are told as well: ``EndpointSlots`` keeps the
+worker's slot, and ``endpoint_reconnect.py`` connects to the worker again.
 """
 
 from dataclasses import replace

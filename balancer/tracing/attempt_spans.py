@@ -1,8 +1,7 @@
 """The OpenTelemetry spans that a worker records: for its own attempts, and for lost attempts.
 
-An *attempt* is one run of a request on one worker. It is *lost* if it ends without a usable reply,
-as when its worker dies. A dead worker cannot export its span. So the balancer passes the facts of
-each lost attempt to another worker (``router/reports/lost_attempts.py``), which records the span.
+A dead worker cannot export the span of its attempt. So the balancer passes the facts of each lost
+attempt to another worker (``router/reports/lost_attempts.py``), which records the span.
 """
 
 import sys

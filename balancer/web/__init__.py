@@ -1,2 +1,5 @@
-"""The code that the cluster's two web servers, the HTTP gateway and the dashboard, share: starting
-the process, binding the address, speaking HTTP and limiting clients."""
+"""The two web servers: the HTTP gateway (``gateway/``) and the dashboard (``dashboard/``).
+
+The modules of this folder are what both share: starting the process, binding the address, speaking
+HTTP and limiting clients.
+"""

@@ -1,7 +1,6 @@
 """The access rules of a web server (tokens, TLS, host names), and the log of refused clients.
 
-The *launcher* is the cluster's main process. It starts the web server's process, and writes the
-log.
+The launcher starts the web server's process, and writes the log.
 """
 
 import hmac

@@ -1,7 +1,7 @@
 """Parse and bind the address of a web server, pass the listening socket from the launcher to the
 server's process, and list the host names that the server accepts.
 
-The *launcher* is the cluster's main process. It binds the address, and starts the server's process.
+The launcher binds the address, and starts the server's process.
 """
 
 import contextlib

@@ -2,7 +2,7 @@
 
 uvicorn's protocol class is not used, because it resets the connection of a client that keeps
 sending after an error response, uses chunked encoding for HTTP/1.0 clients, and has no limits for
-slow clients or for the size of a request's *head* (its request line and headers).
+slow clients or for the size of a request's head.
 
 If a request is refused while its client is still sending, closing at once could make the client
 lose the refusal. So the rest of the request is read and discarded for up to 30 s, and only then is

@@ -1,5 +1,5 @@
 """Turn the bytes of a connection into HTTP requests, with a limit for the size of each request's
-*head*: its request line and its headers."""
+head: its request line and its headers."""
 
 from collections.abc import Callable
 from typing import Protocol

@@ -1,1 +1,4 @@
-"""The worker process: it receives requests, calls the handler and sends the replies."""
+"""The worker: the process that receives requests, calls the handler and sends the replies.
+
+Start with ``request_loop.py``.
+"""

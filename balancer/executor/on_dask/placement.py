@@ -1,4 +1,4 @@
-"""Choose the Dask workers, called *machines*, on which a call of an Executor may run.
+"""Choose the machines on which a call of an Executor may run.
 
 Dask cannot be told to avoid a machine, only to use the others. So a call that must avoid one is
 restricted to a list of machines, and is submitted again if that list changes while it waits.

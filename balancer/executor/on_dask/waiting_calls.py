@@ -1,7 +1,6 @@
 """The calls that an Executor has not yet submitted to Dask, and the order in which it submits them.
 
-A call's *annotations* are the values of ``dask.annotate`` that apply to it, such as its priority or
-the resources that it needs. This module does no I/O.
+This module does no I/O. ``task_table.py`` explains a call's annotations.
 """
 
 from collections import deque

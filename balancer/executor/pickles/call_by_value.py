@@ -1,5 +1,5 @@
-"""Pickle the functions and classes of a call *by value*: with their code and their globals, and not
-as a name to import. ``worker_globals.py`` says what a worker makes of these globals."""
+"""Pickle the functions and classes of a call by value, with their code and their globals.
+``worker_globals.py`` says what a worker makes of these globals."""
 
 import sys
 from collections import Counter

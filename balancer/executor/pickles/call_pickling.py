@@ -3,9 +3,9 @@
 The *main guard* is ``if __name__ == "__main__":``; any comparison of ``__name__`` counts as one.
 Workers import a script that has a guard, but they lack its lambdas, its local functions and what it
 defines below the guard. They lack everything from a notebook, from a package's ``__main__.py`` and
-from a script without a guard. What they lack is pickled *by value*, with its code, which needs
-cloudpickle. Without cloudpickle, workers import even a script that has no guard. A forked worker
-imports nothing, and has what the program had defined before the fork.
+from a script without a guard. What they lack is pickled by value, which needs cloudpickle. Without
+cloudpickle, workers import even a script that has no guard. A forked worker imports nothing, and
+has what the program had defined before the fork.
 
 multiprocessing's fork server may import the script on its own, which would run a script without a
 guard a second time. So for such a script, workers start with ``spawn`` even if ``forkserver`` was

@@ -1,8 +1,4 @@
-"""Pickle by name what the other process can import, and by value what it cannot.
-
-A function or class that is pickled *by name* is imported by the process that loads it. One that is
-pickled *by value* travels with its code, which needs cloudpickle.
-"""
+"""Pickle by name what the other process can import, and by value what it cannot."""
 
 import copyreg
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 """Pickle functions and classes by value, with cloudpickle: lambdas, and those of a notebook.
 
-*By value* means that the pickle contains the code itself, and not a name to import. The *caller* is
-the program that uses the Executor. loky is the process pool that joblib uses by default.
+The *caller* is the program that uses the Executor. loky is the process pool that joblib uses by
+default.
 """
 
 import sys

@@ -1,12 +1,11 @@
 """Run a cluster's workers on the machines of a Dask cluster (``--on``). Requests go straight from
 the balancer to the workers, and never pass through Dask.
 
-The launcher, which is the cluster's main process, starts the module ``engine`` as a process. The
-engine asks the Dask scheduler for its Dask workers, which are called *hosts* here, and keeps a
-connection (``hosts``) to an *agent* inside each of them (``agent``). An agent starts and stops our
-worker processes as ``placement`` decides. When the agent loses its connection, it kills its workers
-and removes its files. The engine submits only one Dask task, a placeholder that keeps the scheduler
-from shutting down for idleness.
+The launcher starts the module ``engine`` as a process. The engine asks the Dask scheduler for its
+hosts, and keeps a connection (``hosts``) to an agent inside each of them (``agent``). An agent
+starts and stops our worker processes as ``placement`` decides. When the agent loses its connection,
+it kills its workers and removes its files. The engine submits only one Dask task, a placeholder
+that keeps the scheduler from shutting down for idleness.
 
 The secret for the workers' connections goes directly to each agent, which keeps it in a file with
 mode 0600. The cluster's own key file is only for clients, and never leaves its machine. If a Dask

@@ -1,9 +1,9 @@
 """The agent inside each Dask worker, which runs the cluster's worker processes on that machine.
 
-It follows the commands of the *engine*, the cluster's process that talks to Dask. A *nanny* is the
-Dask process that starts and supervises a Dask worker.
+It follows the commands of the engine. A *nanny* is the Dask process that starts and supervises a
+Dask worker.
 
-Each worker process runs under a *supervisor* process of ours, which enforces its limits.
+Each worker process runs under a supervisor, which enforces its limits.
 """
 
 import asyncio

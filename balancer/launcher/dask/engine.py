@@ -1,9 +1,7 @@
-"""The *engine*: the process that runs the cluster's workers on Dask.
+"""The engine's process, which runs the cluster's workers on Dask.
 
-It follows the commands of the launcher, the cluster's main process, and works in *rounds*. Each
-round starts the missing workers on the *hosts* (the Dask workers), and reports all workers'
-addresses to the launcher. A *slot* is a worker's place in its pool. A *spare* slot gets a worker
-only when requests need one.
+It follows the commands of the launcher, and works in *rounds*. Each round starts the missing
+workers on the hosts, and reports all workers' addresses to the launcher.
 """
 
 # mypy: enable-error-code="exhaustive-match"

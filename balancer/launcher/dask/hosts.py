@@ -1,8 +1,4 @@
-"""Ask the Dask scheduler for its workers, and connect to an agent in each of them.
-
-A Dask worker is called a *host* here, to tell it from the cluster's own workers. The *agent* is our
-code inside a host, which starts and stops the cluster's workers on that machine.
-"""
+"""Ask the Dask scheduler for its workers, and connect to an agent in each of them."""
 
 import asyncio
 import contextlib

@@ -1,8 +1,4 @@
-"""The Dask engine's connection to the launcher, on an asyncio event loop.
-
-The *engine* is the process that runs the cluster's workers on Dask. The *launcher* is the cluster's
-main process, which starts the engine, sends it commands and writes the log.
-"""
+"""The Dask engine's connection to the launcher, on an asyncio event loop."""
 
 import asyncio
 from contextlib import suppress

@@ -1,13 +1,9 @@
 """Decide for one pool which workers start on which hosts, and when workers stop.
 
-A *host* is a Dask worker, on which our worker processes run. A *slot* is a worker's numbered place
-in its pool. A pool with a *range* (``-w 0..8``) has *spare* slots, which get a worker only on
-demand. A *round* is one pass of the engine, which ends with sending the workers' addresses to the
-balancer. A version of the code is *proven* once a worker has become ready with it.
+A version of the code is *proven* once a worker has become ready with it.
 
-The *engine* is the process that runs this code. It gets its commands from the *launcher*, the
-cluster's main process. A host is *silent* if it has stopped responding, and *retiring* if it is
-shutting down.
+This code runs in the engine. A host is *silent* if it has stopped responding, and *retiring* if it
+is shutting down.
 """
 
 import math

@@ -1,7 +1,6 @@
 """The supervisor of a remote worker (``--key``): it owns the TCP port and restarts the worker.
 
-A *remote worker* is one that the user starts with ``failover-cluster worker``, usually on another
-machine. The cluster's balancer connects to it, and CURVE is ZeroMQ's encryption.
+The cluster's balancer connects to that port. CURVE is ZeroMQ's encryption.
 
     balancer ──tcp── supervisor ──ipc── ROUTER with CURVE (libzmq) in the worker process
 

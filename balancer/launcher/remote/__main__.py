@@ -1,5 +1,5 @@
-"""Run the supervisor, the parent process of a remote worker (see ``__init__.py``). A worker that is
-started with ``--key`` or ``--log-format json`` replaces itself with this program.
+"""Run the supervisor of a remote worker. A worker that is started with ``--key`` or
+``--log-format json`` replaces itself with this program.
 
 The first argument holds the worker's options as JSON. The other arguments are the command that
 starts the worker.

@@ -1,9 +1,8 @@
 """Accept connections at a remote worker's port, check their key, and start their relays.
 
-A *relay* copies the bytes of one connection to the worker process and back (``relay.py``). Each
+A relay copies the bytes of one connection to the worker process and back (``relay.py``). Each
 connection has its own threads, because blocking calls copy bytes with the fewest system calls. A
-*peer* is whoever connects, normally a balancer. A *kill order* is a connection whose only purpose
-is to tell the supervisor to kill a worker that is busy with an abandoned request.
+kill order comes on a connection of its own (``protocol/wire/zmtp/kill_order.py``).
 """
 
 import select
@@ -43,7 +42,7 @@ PEERS_CHECK_S = 0.5
 
 OnKillOrder = Callable[[bytes, bool], None]
 """A callback for a kill order. It gets the token that identifies the balancer's connection, and
-whether the handler may unwind, that is, run its ``finally`` blocks before it is killed.
+whether the handler may unwind.
 """
 
 

@@ -2,9 +2,9 @@
 log.
 
 Only another process can capture everything that a worker prints, such as the stack of a crash. A
-worker with ``--key`` already has a parent process for that, its *supervisor*. With this log format,
-a worker without a key gets a parent process, too. That parent converts the output to JSON, but does
-not restart the worker.
+worker with ``--key`` already has its supervisor for that. With this log format, a worker without a
+key gets a parent process, too. That parent converts the output to JSON, but does not restart the
+worker.
 """
 
 import signal

@@ -1,8 +1,7 @@
 """Copy the bytes of one accepted connection between a peer and the worker.
 
-The *peer* is whoever has connected to the worker's TCP port, normally a cluster's balancer. This
-code runs in the *supervisor*, the worker's parent process, which owns that port. When the worker
-exits, the connection stays open as long as the peer keeps receiving the worker's last reply.
+This code runs in the supervisor, which owns the worker's TCP port. When the worker exits, the
+connection stays open as long as the peer keeps receiving the worker's last reply.
 """
 
 import select

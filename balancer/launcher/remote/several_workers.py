@@ -1,9 +1,8 @@
 """Run ``failover-cluster worker -w N``: N supervisors, each with its own port and worker.
 
-A *supervisor* owns the TCP port of one worker, and restarts that worker if it dies. Each supervisor
-is a separate process, because it copies all the traffic of its worker. Their common parent passes
-signals on to them, reports their combined state to systemd, and is the only process that writes the
-log. If several processes wrote to one pipe, their long lines would be mixed.
+Each supervisor is a separate process, because it copies all the traffic of its worker. Their common
+parent passes signals on to them, reports their combined state to systemd, and is the only process
+that writes the log. If several processes wrote to one pipe, their long lines would be mixed.
 """
 
 import json

@@ -1,9 +1,8 @@
 """Supervise a remote worker's process: kill it if it hangs or freezes, and restart it.
 
-A *remote worker* is one that the user starts with ``failover-cluster worker --key``, usually on
-another machine. The cluster cannot signal such a worker. So whenever the cluster's balancer would
-have a local worker killed, it sends the supervisor a *kill order*. If the pool has no other worker,
-requests wait for the restart, for up to ``startup_timeout``.
+The cluster cannot signal a remote worker. So whenever the cluster's balancer would have a local
+worker killed, it sends the supervisor a kill order. If the pool has no other worker, requests wait
+for the restart, for up to ``startup_timeout``.
 
 No kill order arrives if the balancer has ended, or is cut off by the network. So the supervisor
 also kills a worker that is still busy after the time limit of its request. The worker writes that
@@ -15,12 +14,11 @@ whole process, and keeps postponing it. A blocked event loop stops postponing it
 passes, and the worker is killed. The same happens if a request hangs whose balancer has since been
 lost or replaced by a new one, because no balancer will send a kill order for that request.
 
-Before it is killed, the handler may *unwind*, that is, run its ``finally`` blocks. Such cleanup
-could delete files that another worker needs for the same request, so only a kill order can allow
-it.
+Before it is killed, the handler may unwind. Its cleanup could delete files that another worker
+needs for the same request, so only a kill order can allow it.
 
-If the worker runs on Dask, the supervisor's parent is the *agent*, this package's code inside the
-Dask worker. The agent then decides about kills and restarts (``LaunchedSupervisor``).
+If the worker runs on Dask, the supervisor's parent is the agent. The agent then decides about kills
+and restarts (``LaunchedSupervisor``).
 """
 
 import json

@@ -1,8 +1,4 @@
-"""Keep track of the spare slots of pools on Dask, and tell the balancer of each change.
-
-A *slot* is a worker's place in its pool. In a pool with a range of workers (``-w 0..8``), a *spare*
-slot has no worker until the balancer asks for one.
-"""
+"""Keep track of the spare slots of pools on Dask, and tell the balancer of each change."""
 
 from collections.abc import Iterable
 

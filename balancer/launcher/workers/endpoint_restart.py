@@ -1,9 +1,7 @@
 """Have the balancer restart the workers at endpoints, once the local workers are replaced.
 
-An *endpoint* is the address of a worker that the launcher has not started. The launcher cannot
-restart such a worker. If the worker uses a key file, it has a *supervisor* process on its own
-machine, and the balancer can send that supervisor an *order* to restart the worker. Other workers
-are left out of the restart.
+The launcher cannot restart a worker that it has not started. If the worker uses a key file, the
+balancer can order its supervisor to restart it. Other workers are left out of the restart.
 """
 
 from collections.abc import Callable

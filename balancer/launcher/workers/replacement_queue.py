@@ -1,4 +1,4 @@
-"""Decide which worker of each pool is replaced next. A *slot* is a worker's place in its pool."""
+"""Decide which worker of each pool is replaced next."""
 
 from collections.abc import Callable, Container, Iterator
 

@@ -1,7 +1,7 @@
 """Tell the balancer whether to expect a worker in a slot, and remember what a new balancer must be
 told again.
 
-A slot is a worker's place in its pool. These are the messages about it:
+These are the messages about a slot:
 
     message  the balancer then
     add      lets requests wait for the slot's worker
@@ -10,13 +10,13 @@ A slot is a worker's place in its pool. These are the messages about it:
     vacate   lets the worker finish its requests, and lets others wait for the next worker
     spare    asks for a worker when a request needs one
 
-An *item* is a request from a client's ``map`` or ``submit``. A slot *keeps trying* if its processes
-fail to start and the launcher goes on starting new ones.
+A slot *keeps trying* if its processes fail to start and the launcher goes on starting new ones.
 
 The slot's state (``slot_states.py``) nearly always shows which message a restarted balancer needs.
-The exception is a slot that is *removed until boot*: the balancer expects no worker there until a
-process has loaded its handler, although the slot may keep starting processes. This class remembers
-that until it sends ``add`` or ``spare``. ``WorkerSlot`` decides when each message is sent.
+The exception is a slot that is removed until boot (``worker_slot.py``): the balancer expects no
+worker there until a process has loaded its handler, although the slot may keep starting processes.
+This class remembers that until it sends ``add`` or ``spare``. ``WorkerSlot`` decides when each
+message is sent.
 """
 
 from balancer.launcher.context import LauncherContext

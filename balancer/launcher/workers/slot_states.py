@@ -1,7 +1,6 @@
 """The states of a slot, and the one table of transitions between them.
 
-A slot is a worker's place in its pool. It lasts while processes come and go. Its state answers one
-question: who starts its next process?
+A slot's state answers one question: who starts its next process?
 
     SUPERVISED  The slot itself, whenever its process dies.
     VACANT      A reload or a command. The slot was just added, or --no-restart left it empty.
@@ -31,9 +30,7 @@ question: who starts its next process?
     a configuration without the worker moves every state to RETIRED
 
 The commonest event changes no state: when its process dies, a slot stays SUPERVISED, waits for its
-delay and starts the next one. The *current* process is the one that gets the requests. A
-*successor* is a process that starts beside the current one, or in an empty slot, and takes over
-when it is ready. A pool with a *range* (``-w 0..8``) grows and shrinks on demand.
+delay and starts the next one.
 
 Rule 1: every change of a slot's state is a row of SLOT_TRANSITIONS; a missing row is our bug.
 Rule 2: only ``WorkerSlot`` changes its state. Others tell it what has happened.

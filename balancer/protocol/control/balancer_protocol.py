@@ -1,17 +1,9 @@
 """The protocol between the launcher and its balancer process: every message, as a type.
 
-The *launcher* is the parent process of a cluster, which starts and stops the workers. The
-*balancer* passes the clients' requests to those workers.
-
 A message is one line of JSON on a socket pair (``channel.py``). Its field ``op`` names its kind.
 The launcher sends ``Configure`` first, and then any ``Command``. The balancer sends any ``Report``.
 Either process may also get a ``Pulse``. Messages for a balancer that is down are lost, so the
 launcher sends each new balancer process the whole current state.
-
-A *slot* is the named place of one worker in its pool. A pool with a *range*, such as ``1..8``,
-starts workers on demand, and its slots without a worker are *spare*. An *endpoint* is the address
-of a worker that the launcher has not started. A worker with *lanes* runs several requests at once.
-To *release* a worker means to disconnect from it once it has no request, so that it may stop.
 
 A worker process is named by its ``slot`` and its ``incarnation``, a number that grows with each
 ``dial`` for that slot. These are the messages in the life of a process, with their senders:

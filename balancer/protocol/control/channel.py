@@ -1,9 +1,9 @@
 """Send and receive JSON messages, one per line, over a non-blocking Unix socket.
 
-The launcher, which is the parent process of a cluster, exchanges such messages with the balancer
-and its other child processes over inherited socket pairs. It also exchanges them with commands such
-as ``failover-cluster status``, over the socket ``control.sock``. ``balancer_protocol.py`` and
-``queries.py`` describe the messages of the balancer and of commands.
+The launcher exchanges such messages with the balancer and its other child processes over inherited
+socket pairs. It also exchanges them with commands such as ``failover-cluster status``, over the
+socket ``control.sock``. ``balancer_protocol.py`` and ``queries.py`` describe the messages of the
+balancer and of commands.
 """
 
 import json

@@ -1,9 +1,8 @@
 """Compute per-second points from successive statuses of a cluster, for the graphs of ``top`` and
 the dashboard.
 
-A web application may call functions that run in other pools of its own cluster, the pools *behind*
-the application. Such a call is part of an HTTP request that is already counted. So the rates of
-answers and the latencies leave these calls out.
+A web application's call to a pool behind it is part of an HTTP request that is already counted. So
+the rates of answers and the latencies leave such calls out.
 """
 
 from collections import Counter, deque

@@ -1,7 +1,6 @@
-"""The commands that the launcher, the parent process of a cluster, sends to the *Dask process*.
+"""The commands that the launcher sends to the Dask process, which is the engine.
 
-With ``--on``, the Dask process is the child process that starts and stops the workers on a Dask
-cluster. The launcher also forwards the balancer's reports about those workers to it.
+The launcher also forwards the balancer's reports about the workers on Dask to that process.
 """
 
 from typing import Any, Literal, TypedDict

@@ -1,8 +1,7 @@
 """Find the control socket of a cluster, even if the cluster was started with other environment
 variables or another ``runtime_dir`` than this process has.
 
-The *control socket* is the Unix socket on which a cluster's parent process, the launcher, accepts
-commands such as ``status``. It lies in the cluster's runtime directory (``runtime_directory.py``).
+The socket lies in the cluster's runtime directory (``runtime_directory.py``).
 """
 
 import os

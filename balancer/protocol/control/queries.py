@@ -167,8 +167,8 @@ def running_names() -> list[str]:
 
 
 def wait_until_gone(name: str, timeout_s: float) -> bool:
-    """Wait for the parent process (the launcher) of the cluster with this name to end. Return False
-    if it is still running."""
+    """Wait for the launcher of the cluster with this name to end. Return False if it is still
+    running."""
     deadline = time.monotonic() + timeout_s
     try:
         with _connect_once(name, None) as connection:

@@ -5,12 +5,12 @@ may have at most 107 bytes. It is the same in every shell of a user, so that com
 /tmp cannot be written, as in some containers, XDG_RUNTIME_DIR or TMPDIR takes its place. The option
 ``runtime_dir`` overrides all of these.
 
-Something may remove the directory or its files while the cluster runs. The launcher (the cluster's
-parent process) then creates them again within a second, with the same checks of owner and mode. On
-Linux, commands wait for the new control socket. An ipc address of the cluster is bound again as
-soon as its directory exists. Running workers have lost their socket files: they keep serving over
-their open connections, and are replaced when the balancer next has to connect to them. While the
-directory cannot be created, no process can start.
+Something may remove the directory or its files while the cluster runs. The launcher then creates
+them again within a second, with the same checks of owner and mode. On Linux, commands wait for the
+new control socket. An ipc address of the cluster is bound again as soon as its directory exists.
+Running workers have lost their socket files: they keep serving over their open connections, and are
+replaced when the balancer next has to connect to them. While the directory cannot be created, no
+process can start.
 """
 
 import contextlib

@@ -43,9 +43,9 @@ _DURATIONS_MS = {"busy_ms", "request_age_ms"}
 """The fields that are durations: a worker's total busy time, and the age of its request."""
 
 _NO_FAILURES = {"answer", "empty", "hedged"}
-"""The outcomes of an attempt (one request sent to one worker) that do not count as a failure of the
-pool. ``empty`` means that the worker left the request to others, and ``hedged`` that it was slow,
-so that a second worker was asked, too."""
+"""The outcomes of an attempt that do not count as a failure of the pool. ``empty`` means that the
+worker left the request to others, and ``hedged`` that it was slow, so that a second worker was
+asked, too."""
 
 
 def render(status: Mapping[str, Any], width: int = 0) -> str:

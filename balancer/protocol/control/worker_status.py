@@ -47,6 +47,6 @@ class WorkerStatus:
     def to_row(self, figures: WorkerFigures) -> dict[str, Any]:
         """Return this worker's entry in the status, as a dict. Each of the ``figures``, which come
         from the balancer, replaces the field of the same name. Only ``state`` and ``why`` keep
-        their values, because the launcher (the cluster's parent process) decides these two."""
+        their values, because the launcher decides these two."""
         row = {name: figures.get(name, value) for name, value in vars(self).items()}
         return row | {"state": self.state, "why": self.why}

@@ -1,7 +1,7 @@
 """Let msgpack pack a value, and supply what stands for each type that msgpack lacks.
 
 For a Python receiver, that is the array ``[tag, *form]``. The *tag* is an extension value with the
-name of a row of ``type_table.py``, and the *form* is the values that this row's ``write`` returns.
+name of a row of ``type_table.py``, and the form is the values that this row's ``write`` returns.
 """
 
 import math

@@ -1,7 +1,7 @@
-"""A *bundle*: several chunks of a stream in one message.
+"""Bundles: several chunks of a stream in one message.
 
-It is a marked payload with the flag CHUNK, whose value is the list of the chunks' payloads. The
-balancer passes it on like a single chunk. Only a client that asks for bundles gets them.
+A bundle is a marked payload with the flag CHUNK, whose value is the list of the chunks' payloads.
+The balancer passes it on like a single chunk. Only a client that asks for bundles gets them.
 """
 
 from collections import deque

@@ -60,8 +60,7 @@ class Header:
     """For a nested call, which a handler makes while it is running a request: the id of the request
     that the handler is running."""
     item_of: bytes | None = None
-    """Set if the request is an *item*: a job of the client's ``map`` or ``submit``, whose timeout
-    begins only when a worker begins it. The value identifies the ``map``. When the balancer serves
+    """Set if the request is an item. The value identifies the ``map``. When the balancer serves
     waiting requests in turns, all items with the same value share one turn. An empty value means
     that the item belongs to no such group."""
     module: str | None = None

@@ -1,10 +1,10 @@
-"""The messages between a balancer and a worker that runs several requests at once.
+"""The messages between a balancer and a worker with lanes.
 
-Such a worker has lanes: numbered places for one request each. All lanes share one connection
-between a DEALER and a ROUTER socket. Each message begins with the number of its lane, as two
-big-endian bytes, and an empty frame, like any envelope of REQ/REP. Each lane from 1 on carries one
-request and then its reply, in the format of ``worker_messages.py``. Only the order to cancel may be
-sent between a request and its reply. Lane 0 carries the messages that concern the whole process.
+The lanes are numbered. All lanes share one connection between a DEALER and a ROUTER socket. Each
+message begins with the number of its lane, as two big-endian bytes, and an empty frame, like any
+envelope of REQ/REP. Each lane from 1 on carries one request and then its reply, in the format of
+``worker_messages.py``. Only the order to cancel may be sent between a request and its reply. Lane 0
+carries the messages that concern the whole process.
 
 The following messages are a msgpack map and then an empty frame, except for the reply to a ping,
 which is only the map:
@@ -41,8 +41,7 @@ From the balancer, in the lane of a request:
                         The worker is to stop the request and send one last reply that is not a
                         chunk, unless it has already sent that.
 
-The reply to a ping is called a *pong*. A *chunk* is one part of a streamed result. With a *"wait"
-question*, a worker asks whether the client of a request is still waiting.
+With a *"wait" question*, a worker asks whether the client of a request is still waiting.
 """
 
 from collections.abc import Sequence
@@ -62,9 +61,8 @@ IDENTITY = b"failover-cluster lanes"
 """The routing id of a worker that has lanes. On an unencrypted connection, the balancer sees it in
 the handshake, and so knows that the worker has lanes."""
 GREETING_END = b"lanes"
-"""On an encrypted connection, the worker's supervisor (the process that owns its port and restarts
-it) announces that the worker has lanes by ending its ZeroMQ greeting with these bytes, which libzmq
-ignores."""
+"""On an encrypted connection, the worker's supervisor announces that the worker has lanes by ending
+its ZeroMQ greeting with these bytes, which libzmq ignores."""
 PROCESS = bytes(2)
 """The first frame of a message in lane 0, which concerns the whole process."""
 

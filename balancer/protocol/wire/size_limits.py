@@ -25,9 +25,8 @@ GROWTH_MAX = 16
 many times the payload's size in memory, or GROWTH_BYTES_LEAST if that is more."""
 
 ROUTE_CHARACTERS_MAX = 200
-"""The longest route (the name by which a request selects a pool or a method) that is passed on to a
-worker. A request with a longer route arrives without a route. No method of a handler has so long a
-name, and the header of a batch must stay small."""
+"""The longest route that is passed on to a worker. A request with a longer route arrives without a
+route. No method of a handler has so long a name, and the header of a batch must stay small."""
 
 
 def balancer_frame_bytes_max(max_body_bytes: int) -> int:

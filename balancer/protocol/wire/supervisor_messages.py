@@ -1,11 +1,10 @@
 """A balancer's orders to the supervisor of a remote worker, and the worker's answers.
 
-The supervisor is the process that starts and restarts a remote worker. It cannot decrypt the
-balancer's connection to the worker. So an order is sent to the worker itself, between two other
-messages, or, if the worker runs several requests at once, on its control channel ("lane 0" in
-``lane_messages.py``). The worker passes the order on to its supervisor, and answers at once. An
-order and an answer each have two frames: HEADER and a msgpack map. A balancer sends orders only if
-the supervisor has announced in its ZeroMQ handshake that it accepts orders.
+The supervisor cannot decrypt the balancer's connection to the worker. So an order is sent to the
+worker itself, between two other messages, or, if the worker has lanes, on its control channel
+("lane 0" in ``lane_messages.py``). The worker passes the order on to its supervisor, and answers at
+once. An order and an answer each have two frames: HEADER and a msgpack map. A balancer sends orders
+only if the supervisor has announced in its ZeroMQ handshake that it accepts orders.
 """
 
 from collections.abc import Sequence

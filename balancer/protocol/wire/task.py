@@ -1,11 +1,6 @@
 """The record in which a request travels from the balancer to a worker.
 
 The balancer builds it in ``Link.task_for``. ``worker_messages.py`` encodes and decodes it.
-
-An *attempt* is one try of a request on one worker. If an attempt fails or times out, the request
-can *fail over* to another worker. A *local* worker is one that the cluster has started on its own
-machine. A *remote* worker is started separately, and may have a *supervisor*: a process on its
-machine that kills and restarts it if it exceeds its time limit.
 """
 
 from typing import NamedTuple

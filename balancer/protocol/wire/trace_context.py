@@ -1,8 +1,7 @@
 """The fields that carry tracing data in messages: the W3C Trace Context, and lost attempts.
 
-An attempt is one try of a request on one worker. It is *lost* if it ended without a reply, for
-example because its worker died. That worker cannot record the attempt's span, so the balancer
-passes the attempt to another worker, which does.
+A worker that has died cannot record the span of its lost attempt, so the balancer passes the
+attempt to another worker, which does.
 
 The header of a client's request has ``traceparent`` and ``tracestate``. The header of a request to
 a worker has both in the map ``trace``, along with ``lost`` and ``lost_states`` for lost attempts.

@@ -2,13 +2,6 @@
 
 Every worker imports this module when it starts. To keep that quick, code that workers do not need,
 or that is slow to import, is in other modules.
-
-Terms in this module:
-
-- A *task* is a request as a worker gets it (``Task``). A *batch* is several tasks in one message.
-- A *ping* asks a worker whether it is ready. Its reply, the *pong*, lists what the worker supports.
-- A *stream* is a result that the handler yields in parts, which are called *chunks*.
-- A *local* worker is one that the cluster has started on its own machine.
 """
 
 import math

@@ -54,9 +54,7 @@ class ConnectedClient:
         self.has_ended = False
         """True once the client has disconnected, or libzmq has closed its connection."""
         self.goodbye: tuple[Iterable[bytes], bytes] | None = None
-        """The envelope and body of the *goodbye*, or None if the client has not asked for one. The
-        goodbye is a last message at the balancer's shutdown, which tells the client that its
-        unanswered requests have not run."""
+        """The envelope and body of the goodbye, or None if the client has not asked for one."""
         self.has_missed_reply = False
         """True once a reply has found no room. The goodbye would then be untrue."""
         self._send = send

@@ -1,8 +1,7 @@
 """Handle client messages meant for the balancer itself: greeting, cancel, stream control.
 
-A *hello* is a message whose header has ``hello: true``. By itself it is a greeting, which the
-balancer answers with the cluster's id and limits. Every other control message is a hello with a
-further field, such as ``cancel`` or ``next``.
+A hello by itself is a greeting, which the balancer answers with the cluster's id and limits. Every
+other control message is a hello with a further field, such as ``cancel`` or ``next``.
 
 So for an ordinary request, the balancer has only one field to check.
 
@@ -43,9 +42,8 @@ class ControlMessages:
         """Create the handler of control messages. It answers a client's greeting with
         ``cluster_run_id``, and adds requests for streamed results to ``open_requests``."""
         self.events: list[ev.Event] = []
-        """The events for the balancer's scheduler (the core) from messages that the balancer also
-        answers at once, such as a cancellation. The caller of ``handle`` takes them and clears the
-        list."""
+        """The events for the core from messages that the balancer also answers at once, such as a
+        cancellation. The caller of ``handle`` takes them and clears the list."""
         self._is_ready = is_ready
         self._cluster_run_id = cluster_run_id
         self._open_requests = open_requests

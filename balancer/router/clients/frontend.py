@@ -1,7 +1,7 @@
 """The balancer's side towards clients: messages become events, and actions become replies.
 
-The *core*, the balancer's scheduler, decides what happens to a request, but sees neither its
-payload nor its socket. The frontend keeps both in ``open_requests`` until the request has ended::
+The core decides what happens to a request, but sees neither its payload nor its socket. The
+frontend keeps both in ``open_requests`` until the request has ended::
 
     a client's message --read--> open_requests, and a RequestArrived for the core
 

@@ -20,9 +20,9 @@ class ClientRequest(NamedTuple):
 
 
 def route_for_worker(header: Header) -> str | None:
-    """Return the route to pass on to the worker. A route is the name by which a request selects its
-    pools. Return None if the request has no route, if it has the internal route of a web
-    application, or if the route is too long for the header that a worker gets."""
+    """Return the route to pass on to the worker. Return None if the request has no route, if it has
+    the internal route of a web application, or if the route is too long for the header that a
+    worker gets."""
     if header.route == APP_ROUTE:
         return None
     return header.route if len(header.route or "") <= ROUTE_CHARACTERS_MAX else None

@@ -2,26 +2,20 @@
 
 Nothing else changes the core's state. The dispatcher passes each event to one part of the core, as
 the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
-Events that concern several parts, such as a reload or a *drain* (a graceful shutdown), are handled
-at the end of this file.
+Events that concern several parts, such as a reload or a drain, are handled at the end of this file.
 
 After each event, ``_serve_waiting_requests`` checks whether a waiting request can go on. Only the
 first step is needed for a plain failover:
 
 1. If a worker has come or gone, the idle workers are served. If the worker was not just one of
    many, all waiting requests are scheduled again instead.
-2. A *suspect* is a request that may kill or hang workers. Those that must run alone in a process
-   with lanes are sent to one, if it is free (``scheduling/suspects.py``).
-3. Pools with a *range*, whose number of workers follows the load, start workers for the requests
-   that still wait (``scaling.py``).
+2. Suspects that must run alone in a process with lanes are sent to one, if it is free
+   (``scheduling/suspects.py``).
+3. Pools with a range start workers for the requests that still wait (``scaling.py``).
 4. Pools with ``overflow`` send their waiting requests to idle workers of their fallback pools.
 
 Last, if a handler has begun or ended a call to its own cluster, its default time limit is
 suspended or restarted (``scheduling/view_clock.py``).
-
-A *slot* is a worker's place in its pool. A worker with ``--concurrency`` runs several requests at
-once, each in a *lane*. A *stream* is a result that a worker sends in chunks. An *item* is a job of
-``map`` or ``submit``, whose timeout begins only when a worker starts on it.
 """
 
 import math

@@ -53,14 +53,12 @@ class RequestArrived(Event):
     exclusive: bool = False
     """True if the request may run again, but only after its earlier run has ended."""
     outer: int | None = None
-    """If the request was sent by a handler in one of this balancer's own workers: the number of the
-    request that this handler is running. Such a request is an *inner call*."""
+    """For an inner call, the number of its outer request."""
     stream: StreamId | None = None
     """The client's id for the stream, if the client accepts a result in chunks. Whether the result
     really is a stream depends on the handler."""
     is_item: bool = False
-    """True if the request is an *item*: one of many jobs that a client submits, as with ``map``.
-    The timeout of an item begins when a worker starts on it, and not when it arrives."""
+    """True if the request is an item."""
     module: str | None = None
     """Where the function that ``route`` names is defined, if the client has the function itself: a
     module, followed by the class for a method."""

@@ -1,8 +1,8 @@
-"""Start and stop the workers of a pool with a *range*: a lower and an upper bound for its size.
+"""Start and stop the workers of a pool with a range.
 
 The rule: a new worker is started for a request that waits for busy workers, and a worker that has
-been idle for ``scale_down_after`` is stopped. The pool has a *slot* for each worker up to its upper
-bound. A slot without a worker is *spare*.
+been idle for ``scale_down_after`` is stopped. The pool has a slot for each worker up to its upper
+bound.
 
 Only the worker knows whether it has background work. So the worker is asked before it is stopped,
 and gets no request until it has answered.
@@ -10,9 +10,9 @@ and gets no request until it has answered.
 - A range counts only the pool's *own* workers, which the cluster starts itself. A worker that
   somebody else runs at an endpoint is never stopped, and is not expected back when it is down.
 - Above the lower bound, no more workers are started than requests wait for them. No worker is
-  started only to *hedge* a slow request, that is, to run a second copy of it.
-- If each worker takes several requests at once (it has *lanes*), the workers up to the lower bound
-  share the requests. Each further worker gets a request only if all workers before it are full.
+  started only to hedge a slow request.
+- If the workers have lanes, the workers up to the lower bound share the requests. Each further
+  worker gets a request only if all workers before it are full.
 - The queue has extra room for the requests that the workers of the spare slots would run.
 - A spare slot can get a new worker only when its last process has ended.
 - A worker that dies is restarted, and is stopped later if it stays idle. If a worker cannot start,

@@ -1,9 +1,8 @@
-"""Compute the *limit* of an attempt: the instant at which its worker is killed.
+"""Compute the limit of an attempt: the instant at which its worker is killed.
 
-An *attempt* is one request, or one batch of requests, sent to one worker. Its limit comes
-``try_timeout`` after its start, whether or not a client still waits. If the user has not set that
-option, the attempt may also use all of a longer timeout that its call names. A function's own
-``@task(try_timeout=…)`` is an upper bound.
+An attempt's limit comes ``try_timeout`` after its start, whether or not a client still waits. If
+the user has not set that option, the attempt may also use all of a longer timeout that its call
+names. A function's own ``@task(try_timeout=…)`` is an upper bound.
 
 No other code computes the limit. ``outcomes/timeouts.py`` acts on it.
 """

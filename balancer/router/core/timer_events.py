@@ -76,9 +76,8 @@ class CancelIgnored(TimerEvent):
 
 @record
 class SuspectsDue(TimerEvent):
-    """Timer: check the *suspects*, which are requests that are held back because they may kill or
-    hang workers. Either a suspect has let other requests go first for long enough, or other
-    requests need the process that was reserved for suspects."""
+    """Timer: check the suspects that are held back. Either a suspect has let other requests go
+    first for long enough, or other requests need the process that was reserved for suspects."""
 
 
 @record

@@ -1,7 +1,4 @@
-"""Run the gateway process, which relays the encrypted connections of clients to the balancer.
-
-The *launcher*, the parent process of the cluster, starts this module as a process.
-"""
+"""Run the gateway process, which relays the encrypted connections of clients to the balancer."""
 
 import signal
 import socket

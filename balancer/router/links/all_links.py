@@ -1,12 +1,6 @@
 """Open, poll and close the balancer's connections to all workers, and send them requests.
 
-A *link* is the connection to one worker process. A worker that runs several requests at once has a
-*lane* for each of them, and all its lanes share one link.
-
-The *core* is the balancer's scheduler, which gets the links' events and decides on the actions that
-are performed here. The *launcher* is the process that starts and kills local workers. A remote
-worker, at a configured address (*endpoint*), may instead have a *supervisor* on its own machine. A
-remote worker is *silent* while no bytes arrive from it, not even answers to heartbeats.
+Each worker process has one link, which all its lanes share.
 """
 
 import math

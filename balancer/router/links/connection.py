@@ -3,10 +3,9 @@
 Three sources tell that: the monitor of the ZeroMQ socket, the kernel's counters of a TCP
 connection, and the launcher's report that the process has ended.
 
-A *link* is the balancer's connection to one worker process. ``Connection`` is the base class of
-``Link`` (``link.py``), which has the methods ``send`` and ``read``. The *launcher* is the process
-that starts local workers. A remote worker may run under a *supervisor*, which relays its
-connection, and sends a last *notice* on it to say why the worker has ended.
+``Connection`` is the base class of ``Link`` (``link.py``), which has the methods ``send`` and
+``read``. A remote worker's supervisor relays its connection, and sends a last *notice* on it to say
+why the worker has ended.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,7 @@
 """Connect to workers that the launcher does not start, and reconnect with backoff.
 
-An *endpoint* is the configured address of such a worker, and a *slot* is the worker's name in its
-pool. Connecting takes three steps: resolve the host name, examine the worker with a short test
-connection (the *diagnosis*), and open the real connection (the *link*).
+Connecting takes three steps: resolve the host name, examine the worker with a short test connection
+(the *diagnosis*), and open the link.
 
 If the worker has a key, the balancer tries to reconnect at least every 2.5 s. It resolves the host
 name each time.

@@ -1,11 +1,10 @@
 """Connect to a remote worker with encryption, and disconnect if the key is removed.
 
-A *link* is the balancer's connection to one worker. The *key file* holds the secrets that the
-balancer shares with its remote workers. If a link's secret is removed from the file, its next
-request is not sent but counts as undelivered, and the link ends.
+If a link's secret is removed from the key file, its next request is not sent but counts as
+undelivered, and the link ends.
 
-Such a link also carries *orders* for the worker's supervisor, the process that restarts the worker.
-The REQ socket allows only one unanswered message, so orders and requests take turns.
+Such a link also carries orders for the worker's supervisor. The REQ socket allows only one
+unanswered message, so orders and requests take turns.
 """
 
 from collections.abc import Sequence
@@ -84,9 +83,9 @@ class KeyedLink(Link):
         if self._order is not None and not self._expected_replies:
             self._is_ordering = super().send(supervisor_messages.encode(self._order))
             self._order, self.is_used = None, False
-            # The message in flight is an order, not a request. If the link is lost now, the
-            # balancer's scheduler must learn that no request has reached the worker, so that it
-            # does not count one as possibly run.
+            # The message in flight is an order, not a request. If the link is lost now, the core
+            # must learn that no request has reached the worker, so that it does not count one as
+            # possibly run.
             self._was_undelivered = True
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:

@@ -1,16 +1,15 @@
-"""The balancer's connection to a worker that runs several requests at once.
+"""The link to a worker with lanes.
 
-Such a worker (``--concurrency``) has *lanes*: numbered places for one request each. All lanes share
-one DEALER socket, and each message begins with the number of its lane, so a lane costs no file
-descriptor. Lane 0 is for messages about the whole process. A lane gets its next request only after
-its last reply, so a late reply cannot be taken for the answer to another request.
+All lanes share one DEALER socket, and each message begins with the number of its lane, so a lane
+costs no file descriptor. Lane 0 is for messages about the whole process. A lane gets its next
+request only after its last reply, so a late reply cannot be taken for the answer to another
+request.
 
-The link also checks that the worker's event loop is running. It sends a *pulse*, a message that the
-event loop must send back. As long as the pulses come back, there are at least two a second.
+The link also checks that the worker's event loop is running. It sends a pulse, which the event loop
+must send back. As long as the pulses come back, there are at least two a second.
 
-A pulse is not the same as ZeroMQ's *heartbeat*, which libzmq's own thread answers even while the
-event loop is blocked. A worker that does not answer heartbeats either is called *silent*. The link
-reports its events to the *core*, the balancer's scheduler.
+A pulse is not the same as ZeroMQ's heartbeat, which libzmq's own thread answers even while the
+event loop is blocked.
 """
 
 from collections.abc import Callable, Iterator, Sequence

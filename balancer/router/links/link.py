@@ -1,25 +1,19 @@
 """Send requests to one worker, and turn its replies into events.
 
-That is the job of a *link*. It has a ZeroMQ REQ socket, which ``connection.py`` watches, and
-carries one request, or one batch of requests, at a time. A link goes through these steps:
+A link has a ZeroMQ REQ socket, which ``connection.py`` watches, and carries one request, or one
+batch of requests, at a time. A link goes through these steps:
 
 1. The socket connects. ``read`` yields WorkerConnected, and usually sends the worker a ping.
 2. The worker answers the ping. That is the event WorkerReady.
 3. ``send_request`` and ``read_reply`` alternate, for as long as the worker lives.
 4. The connection breaks. ``read`` yields WorkerLost, and the link is closed.
 
-The events go to the *core*, the part of the balancer that decides what happens to each request.
 Every worker process gets a new link, so a late reply can never be taken for the answer to a request
 that was sent to the process's successor.
 
 Three subclasses add to this. ``marked_link.py`` tells whether a local worker that has died had
-begun its request. ``lane_link.py`` is for workers that run several requests at once, each in a
-*lane*. ``keyed_link.py`` is for encrypted connections to remote workers. Such a worker normally
-runs under a *supervisor*, a process on its machine that restarts it and takes *orders* from the
-balancer.
-
-A worker's answer to a ping is called a *pong*. A *stream* is a result that the worker sends in
-chunks, each of which the balancer must ask for.
+begun its request. ``lane_link.py`` is for workers with lanes. ``keyed_link.py`` is for encrypted
+connections to remote workers.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -43,9 +43,8 @@ class LossCause(StrEnum):
     SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
     OVER_MEMORY = "it has exceeded its memory limit, and was killed"
     EXITED = "its process has ended"
-    """The launcher, the parent process of local workers, has reported that the worker's process has
-    ended. The WorkerLost event then carries the launcher's description of how the process ended,
-    instead of this text."""
+    """The launcher has reported that the worker's process has ended. The WorkerLost event then
+    carries the launcher's description of how the process ended, instead of this text."""
 
     # The balancer itself has closed the connection.
     EMPTY_PONG = "it sent an empty reply to the ping"

@@ -1,6 +1,6 @@
 """The link to a local worker, which also tells whether a dead worker had begun its request.
 
-It reads that from the worker's *begun mark* (``protocol/net/begun_mark.py``). A clear mark proves
+It reads that from the worker's begun mark (``protocol/net/begun_mark.py``). A clear mark proves
 nothing while the process lives, because a frozen worker may still wake up and begin. So it counts
 only if the launcher has reported the exit.
 """

@@ -1,10 +1,10 @@
 """Remember when each remote worker began to answer again after a silence, and how long that silence
 lasted.
 
-A worker is *silent* while it does not answer heartbeats. The balancer gives up a silent worker
-sooner if its requests could fail over to a worker that does answer. But after a network outage, TCP
-connections recover at different times, because TCP retransmits at doubling intervals. So when the
-first worker is back, the others may be about to follow, and should get some more time.
+The balancer gives up a silent worker sooner if its requests could fail over to a worker that does
+answer. But after a network outage, TCP connections recover at different times, because TCP
+retransmits at doubling intervals. So when the first worker is back, the others may be about to
+follow, and should get some more time.
 """
 
 from typing import NamedTuple

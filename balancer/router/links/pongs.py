@@ -1,4 +1,4 @@
-"""Decode a *pong*: a worker's reply to a ping, which lists what the worker supports."""
+"""Decode a worker's pong."""
 
 import json
 from collections.abc import Mapping, Sequence

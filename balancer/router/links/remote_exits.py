@@ -1,8 +1,8 @@
 """Find out how and where a remote worker has died.
 
-The worker's *supervisor*, its parent process, knows both. But it cannot encrypt. So it tells only
-the exit code at once, over a connection of its own (``protocol/wire/zmtp/exit_question.py``). The
-line of the user's code comes later and encrypted, from the worker's next process.
+The worker's supervisor knows both. But it cannot encrypt. So it tells only the exit code at once,
+over a connection of its own (``protocol/wire/zmtp/exit_question.py``). The line of the user's code
+comes later and encrypted, from the worker's next process.
 """
 
 import selectors

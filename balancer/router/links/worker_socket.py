@@ -1,9 +1,8 @@
 """Open the ZeroMQ socket to one worker, and set its options.
 
 The socket is a REQ, which alternates strictly between a request and its reply. Only a worker with
-*lanes*, which runs several requests at once, gets a DEALER instead. Each socket comes with a
-*monitor*, through which libzmq reports that the socket has connected or disconnected. That is how
-the balancer learns of a worker's death.
+lanes gets a DEALER instead. Each socket comes with a *monitor*, through which libzmq reports that
+the socket has connected or disconnected. That is how the balancer learns of a worker's death.
 
 A socket serves one worker process and is then closed. The failover relies on three options:
 
@@ -68,8 +67,7 @@ class Target(NamedTuple):
     mark_path: str = ""
     """The file of a local worker's begun mark (``protocol/net/begun_mark.py``), or empty."""
     capabilities: Capabilities = CURRENT
-    """The features that the worker's ZeroMQ library supports, and those of its supervisor, the
-    process that restarts a remote worker."""
+    """The features that the worker's ZeroMQ library supports, and those of its supervisor."""
     secret: bytes | None = None
     """The secret from the key file that encrypts the connection, or None for no encryption."""
     configured_address: str = ""

@@ -1,12 +1,6 @@
 """Give advice in the log when a cluster is used or set up in a way that cannot work as meant.
 
-Each section of this file detects one such situation. Some terms that they use:
-
-- A *pool* is the group of workers that run one handler.
-- A *route* is a name in a request that selects pools.
-- A *task* is a handler with the decorator ``@task``, which can set its own ``try_timeout``, the
-  time limit of one attempt.
-- A *stream* is a result that the client fetches in chunks.
+Each section of this file detects one such situation.
 """
 
 import math
@@ -196,10 +190,9 @@ class FailingPools:
 
 
 # --- all workers of a pool wait for calls to that pool --------------------------------------------
-# An *inner call* is a request that a handler sends to its own cluster. Its *outer* request is the
-# one that the handler is working on. If every worker of a pool waits for an inner call to that same
-# pool, no worker is free to answer, and the pool is deadlocked. The balancer only reports this. It
-# refuses no inner call for this reason, because a handler may go on without the answer.
+# If every worker of a pool waits for an inner call to that same pool, no worker is free to answer,
+# and the pool is deadlocked. The balancer only reports this. It refuses no inner call for this
+# reason, because a handler may go on without the answer.
 
 
 class InnerCalls:

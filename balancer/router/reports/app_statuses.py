@@ -1,8 +1,7 @@
 """Give the answers of a web application their HTTP statuses, for logs, traces and metrics.
 
-The balancer's scheduler sees every HTTP response as a successful result with the status 200, so
-that no HTTP status causes a failover. Reports should show the real status, so it is read from the
-response here.
+The core sees every HTTP response as a successful result with the status 200, so that no HTTP status
+causes a failover. Reports should show the real status, so it is read from the response here.
 """
 
 from dataclasses import replace

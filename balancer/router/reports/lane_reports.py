@@ -1,9 +1,8 @@
 """Count the busy time of workers that run several requests at once, and log their problems.
 
-A worker with ``--concurrency`` runs each of its requests in a *lane*. This module logs when the
-event loop of such a worker is blocked, and when its *streams* (results that are sent in chunks) are
-cut off because the worker is being stopped. It also creates the hint that recommends
-``--concurrency``, or a higher value for it.
+This module logs when the event loop of a worker with lanes is blocked, and when its streams are cut
+off because the worker is being stopped. It also creates the hint that recommends ``--concurrency``,
+or a higher value for it.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -1,8 +1,7 @@
 """The log messages and events about requests and workers: their text and their rate limit.
 
-An *attempt* is one request sent to one worker, and a *slot* is a worker's name. Besides the log,
-messages can go to *event subscribers*: programs such as the ``top`` command, which follow the
-cluster's events live.
+Besides the log, messages can go to *event subscribers*: programs such as the ``top`` command, which
+follow the cluster's events live.
 """
 
 from collections import Counter

@@ -1,9 +1,8 @@
 """OpenTelemetry tracing (``--otel``): send workers the caller's trace context, and have them record
 the spans that dead workers could not.
 
-An *attempt* is one request sent to one worker. Normally a worker records the span of its own
-attempt. An attempt is *lost* if it ends without a usable reply, as when the worker dies. The
-balancer cannot export that span itself, because it runs no user code and so has no exporter.
+Normally a worker records the span of its own attempt. The balancer cannot export the span of a lost
+attempt itself, because it runs no user code and so has no exporter.
 
 A lost attempt therefore waits here until another worker can record it. It is sent along with the
 next request to any worker, which is usually the retry of the same request, or with the first ping

@@ -1,19 +1,16 @@
 """Derive counters, request traces and log messages from what the balancer sees and does.
 
-``Monitoring`` updates the counters and the *traces*, which are the histories of single requests
-that the ``trace`` command shows. ``what_to_log.py`` decides which actions get a log message.
-``open_attempts.py`` remembers the failed attempts of open requests. ``lane_reports.py`` reports on
-workers that run several requests at once, each in a *lane*. ``record`` calls all of these, whether
-or not its caller uses the messages.
+``Monitoring`` updates the counters and the traces (``traces.py``). ``what_to_log.py`` decides which
+actions get a log message. ``open_attempts.py`` remembers the failed attempts of open requests.
+``lane_reports.py`` reports on workers with lanes. ``record`` calls all of these, whether or not its
+caller uses the messages.
 
 Most requests are plain successes: the first attempt answers with 200, and no session key is
 involved. Each of these is only stored as a tuple when it ends. The tuples are counted together, at
 the latest when the counters are read or the list is full. Counting them one by one, between other
 work, costs twice as much.
 
-The input is the *events* that the balancer's scheduler (the *core*) gets, and the *actions* that it
-decides on. An *attempt* is one request sent to one worker. A *session key* is an optional key that
-sends related requests to the same worker. A *stream* is a result that is sent in chunks.
+The input is the core's events and actions.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -356,9 +353,9 @@ class Monitoring:
 
         A query has either ``request``, the id to look for, or ``last``, the number of latest
         requests. With ``last`` and ``troubled``, only requests count that ended with an error, were
-        dropped by their client, or had a failed attempt other than an empty reply or a hedge (a
-        slow request that was also sent to a second worker). ``now`` is a time of the monotonic
-        clock, and ``date_s`` the same moment in seconds since 1970.
+        dropped by their client, or had a failed attempt other than an empty reply or a hedge.
+        ``now`` is a time of the monotonic clock, and ``date_s`` the same moment in seconds since
+        1970.
         """
         self._count()
         if "request" in query:

@@ -1,10 +1,10 @@
 """Remember the failed attempts of open requests, and which of them failed together.
 
-A worker process may have several requests at once: in a batch, or in its *lanes* if it runs with
-``--concurrency``. A death or a lost connection then hits all of them at the same instant, and so
-does the timeout of a batch. The first of these requests stands for the failure. The others are
-called its *followers*, until they end or fail again. The worker's death is counted only once, and
-the log messages of followers are marked as repetitions.
+A worker process may have several requests at once: in a batch, or in its lanes. A death or a lost
+connection then hits all of them at the same instant, and so does the timeout of a batch. The first
+of these requests stands for the failure. The others are called its *followers*, until they end or
+fail again. The worker's death is counted only once, and the log messages of followers are marked as
+repetitions.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,8 +1,4 @@
-"""Count requests, attempts and failures per worker, per pool and in total.
-
-An *attempt* is one request sent to one worker. A *pool* is the group of workers that run one
-handler.
-"""
+"""Count requests, attempts and failures per worker, per pool and in total."""
 
 from collections import Counter
 from collections.abc import Sequence

@@ -1,9 +1,8 @@
 """Report each stream as one request in logs, traces and metrics.
 
-A *stream* is a result that a worker sends in chunks. For the *core*, the balancer's scheduler, the
-client's call for each chunk is a request of its own. For users, the whole stream is one request: it
-has the id of the first of these requests, and ends when the stream does. This module rewrites the
-core's actions accordingly, before they are counted and logged.
+For the core, the client's call for each chunk of a stream is a request of its own. For users, the
+whole stream is one request: it has the id of the first of these requests, and ends when the stream
+does. This module rewrites the core's actions accordingly, before they are counted and logged.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,10 +1,9 @@
 """Keep traces of the latest requests: their attempts, results and durations.
 
-A *trace* is the history of one request, as the ``trace`` command shows it. An *attempt* is one
-request sent to one worker. Requests with failures are kept in a list of their own, so that
-thousands of successful requests do not displace them. Times are from the balancer's monotonic
-clock. To convert them into dates, ``to_json`` is given the current time both by that clock and as a
-date.
+A *trace* is the history of one request, as the ``trace`` command shows it. Requests with failures
+are kept in a list of their own, so that thousands of successful requests do not displace them.
+Times are from the balancer's monotonic clock. To convert them into dates, ``to_json`` is given the
+current time both by that clock and as a date.
 """
 
 from collections import deque

@@ -6,7 +6,6 @@ unusual answers that the log leaves out. Each audience has its own rate limit, b
 ``--access-log`` the log has none. Messages about workers are not limited, so that a flood of failed
 requests cannot hide them.
 
-An *action* is a decision of the balancer's scheduler, such as to answer or to refuse a request.
 This module keeps no counters or traces. The texts of the messages are in ``log_messages.py`` and
 ``concurrency_messages.py``.
 """
@@ -54,8 +53,8 @@ class ActionLog:
         self.config = Config()
         """The latest configuration, for ``access_log`` and for the messages that name an option."""
         self._is_endpoint = is_endpoint
-        """Returns True if the worker of this name was not started by the launcher, but runs at a
-        configured address (an endpoint) or on Dask."""
+        """Returns True if the worker of this name was not started by the launcher, but runs at an
+        endpoint or on Dask."""
         self._request_name = request_name
         self._names = names
         self._method_and_path = method_and_path

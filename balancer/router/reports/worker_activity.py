@@ -1,8 +1,7 @@
 """Describe what workers are doing now, for the status, the traces and the log.
 
-The facts come from the *core*, the balancer's scheduler. A worker with ``--concurrency`` runs each
-request in a *lane*. A *holder* is whatever has a request: a worker without lanes, or a lane. A
-*stream* is a result that is sent in chunks.
+The facts come from the core. A *holder* is whatever has a request: a worker without lanes, or a
+lane.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,19 +1,17 @@
 """End one worker process, together with the subprocesses that its requests have started.
 
-This code runs in the worker's supervisor, the process that started it. There are three ways to end
-a worker:
+This code runs in the worker's parent. There are three ways to end a worker:
 
 - ``stop``: The worker finishes its requests and exits. Subprocesses in its process group are killed
   with it, but those that have left the group keep running.
-- ``end``: The worker writes its stack and dies. If it may *unwind*, an exception is first raised in
+- ``end``: The worker writes its stack and dies. If it may unwind, an exception is first raised in
   its handler, which then has UNWIND_S seconds to run its ``finally`` blocks.
 - ``kill``: The worker dies at once.
 
-The worker's *programs* are the processes that it has started, directly or not. They are found by a
-*mark* that they inherit (``marks.py``). Unless the worker has stopped as it was asked to, they are
-all killed after its death (``leftovers.py``). If the worker may not unwind, its programs must not
-be killed while it still lives, because its handler would notice their death and run its ``finally``
-blocks after all.
+The worker's programs are found by its mark (``marks.py``). Unless the worker has stopped as it was
+asked to, they are all killed after its death (``leftovers.py``). If the worker may not unwind, its
+programs must not be killed while it still lives, because its handler would notice their death and
+run its ``finally`` blocks after all.
 """
 
 import sys

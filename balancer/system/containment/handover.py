@@ -1,8 +1,7 @@
-"""The *handover*: the values that a *supervisor*, the process that starts a worker, passes to that
-worker in order to clean up after it later.
+"""The *handover*: the values that a worker's parent passes to it in order to clean up after it
+later.
 
-The handover has two values. The *mark* is a number that all subprocesses of the worker inherit, so
-that they can be found (``marks.py``). The other value is the path prefix of the worker's temporary
+The handover has two values: the worker's mark (``marks.py``), and the path prefix of its temporary
 directories. Both are passed in one environment variable.
 """
 

@@ -1,9 +1,8 @@
 """Clean up after a worker process has ended: kill its subprocesses, and remove its temporary
 directories.
 
-The worker's *programs* are its subprocesses, direct or not. They are found by a *mark*, a number
-that they inherit from the worker. A *handover* has that mark and the path prefix of the worker's
-directories. This code runs in the worker's *supervisor*, the process that started it.
+This code runs in the worker's parent. ``handover.py`` has the values by which it finds the worker's
+programs and directories.
 """
 
 import math
@@ -101,9 +100,8 @@ class Leftovers:
 
 
 def clear_after_killed_launcher(handover_texts: Iterable[str]) -> None:
-    """Clean up after the workers of an earlier launcher (the cluster's main process), which was
-    killed before it could do so. ``handover_texts`` are the handovers that it had saved. Return
-    when the cleanup is done."""
+    """Clean up after the workers of an earlier launcher, which was killed before it could do so.
+    ``handover_texts`` are the handovers that it had saved. Return when the cleanup is done."""
     handovers = filter(None, map(read_handover, handover_texts))
     # Skip a worker whose mark this process has: that worker has started this launcher. Its mark is
     # then also on the shell or the script that waits for this launcher, which must not be killed.

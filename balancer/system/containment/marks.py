@@ -8,7 +8,7 @@ set it for their own purposes.
 
 Workers can be nested, because a handler may start a cluster of its own. So the soft limit has the
 mark of the innermost worker, and the hard limit keeps the mark of the outermost worker. A process
-counts as a subprocess, or *program*, of both workers.
+counts as a program of both workers.
 
 Marking is impossible outside Linux, if the limit has already been set to an ordinary value, or if
 the system refuses both limits. The mark is then NO_MARK, which no process has.

@@ -1,11 +1,11 @@
-"""Measure the memory of a worker and its *programs* (subprocesses) for ``memory_limit``, on Linux.
+"""Measure the memory of a worker and its programs for ``memory_limit``, on Linux.
 
 What counts is resident memory that belongs to no named file: the heap, stacks, and anonymous shared
 mappings. After a fork, processes share such pages, which must not count several times. So a process
 and those forked from it are measured together, as a *family*. The private pages of every process in
 a family count. The shared pages count only once, by taking the largest shared size of any one
-process. With ``--preload``, a worker is forked from a *template* process that has loaded the
-handler, and the size of the pages that the worker has inherited is subtracted.
+process. With ``--preload``, the size of the pages that the worker has inherited from its template
+is subtracted.
 
 To tell private pages from shared ones, the kernel visits each page, which takes 10 to 25 ms for
 each GiB. So this exact measurement is made only if two cheap upper bounds are both above the limit.

@@ -1,7 +1,7 @@
 """Check the memory of all workers that have a ``memory_limit``, at intervals.
 
-A worker's memory includes the processes that it has started. They are found by the worker's *mark*,
-a number that they inherit. The machine's processes are listed once for all workers.
+A worker's memory includes the processes that it has started. They are found by the worker's mark.
+The machine's processes are listed once for all workers.
 """
 
 import time

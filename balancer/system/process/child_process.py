@@ -1,7 +1,6 @@
 """One child process: start it, read its output, send it signals, and reap it.
 
-The parent is usually the *launcher*, the process that starts and supervises all other processes of
-a cluster.
+The parent is usually the launcher.
 """
 
 import contextlib

@@ -1,7 +1,6 @@
 """A child process that starts later: a template forks it, or it starts as a new interpreter.
 
-A template is a process that has loaded a handler once, so that workers can be forked from it. This
-process adopts the forked workers, which works only on Linux.
+This process adopts the forked workers, which works only on Linux.
 """
 
 import os

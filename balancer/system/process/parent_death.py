@@ -1,5 +1,4 @@
-"""Make child processes end when the launcher (the cluster's parent process) ends, even if the
-launcher crashes or is killed.
+"""Make child processes end when the launcher ends, even if the launcher crashes or is killed.
 
 Three mechanisms are combined, because none of them covers every case:
 

@@ -1,8 +1,8 @@
 """Read the reports that a worker sends to its parent: JSON lines, each parsed into a Report.
 
-The parent is usually the launcher, the cluster's main process. A remote worker that encrypts its
-connections with a key file has a *supervisor* process as its parent instead. On Dask, that
-supervisor passes the worker's reports on to its own parent, and adds reports of its own.
+The parent is usually the launcher. A remote worker with a key has a supervisor as its parent
+instead. On Dask, that supervisor passes the worker's reports on to its own parent, and adds reports
+of its own.
 """
 
 import json

@@ -1,8 +1,4 @@
-"""Advice for error messages and the log, kept here so that all processes word it the same way.
-
-A *pool* is the workers that run one handler. A request's ``deadline`` limits the whole request, and
-``try_timeout`` limits each attempt to run it on a worker. A *task* is a function with ``@task``.
-"""
+"""Advice for error messages and the log, kept here so that all processes word it the same way."""
 
 from collections.abc import Sequence
 from typing import Protocol

@@ -1,5 +1,4 @@
-"""Start the dashboard process. The launcher, which is the cluster's main process, runs this as
-``python -m balancer.web.dashboard``."""
+"""Start the dashboard process. The launcher runs this as ``python -m balancer.web.dashboard``."""
 
 import sys
 

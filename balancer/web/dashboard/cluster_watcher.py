@@ -2,8 +2,6 @@
 
 There is only one poll for all viewers of the dashboard's page. If the cluster stops or does not
 respond, the watcher keeps reconnecting until it responds again.
-
-The control socket is served by the *launcher*, the cluster's main process.
 """
 
 import asyncio

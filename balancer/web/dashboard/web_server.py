@@ -1,7 +1,4 @@
-"""The dashboard's web server and its routes: the page, JSON, metrics, health checks and actions.
-
-The *launcher* is the cluster's main process, which starts and monitors the dashboard's process.
-"""
+"""The dashboard's web server and its routes: the page, JSON, metrics, health checks and actions."""
 
 import asyncio
 import socket

@@ -1,6 +1,5 @@
 """Handle the actions that a user can take on a worker from the dashboard's page: drain, ready,
-restart and kill. They require the admin token, and are carried out by the launcher, the cluster's
-main process."""
+restart and kill. They require the admin token, and are carried out by the launcher."""
 
 import hmac
 import json

@@ -1,5 +1,4 @@
-"""Start the HTTP gateway. The launcher, which is the cluster's main process, runs this as
-``python -m balancer.web.gateway``."""
+"""Start the HTTP gateway. The launcher runs this as ``python -m balancer.web.gateway``."""
 
 import sys
 

@@ -15,9 +15,8 @@ RESERVED_PATHS = tuple(f"/.well-known/failover-cluster{path}" for path in SHORT_
 """Further paths of the two probes. They lie under /.well-known (RFC 8615), where a web application
 is unlikely to have paths of its own, and the gateway always answers them itself."""
 STATUS_AGE_MAX_S = 0.25
-"""How long the gateway reuses the readiness status that it has fetched from the launcher, the
-cluster's main process. Probes need no token, so without this cache anyone could keep the launcher
-busy by sending many probes."""
+"""How long the gateway reuses the readiness status that it has fetched from the launcher. Probes
+need no token, so without this cache anyone could keep the launcher busy by sending many probes."""
 
 
 def is_probe(exchange: HttpExchange, probe_paths: tuple[str, ...]) -> bool:

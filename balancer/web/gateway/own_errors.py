@@ -1,6 +1,5 @@
 """Count the error responses that the gateway produces itself, and report the counts to the launcher
-(the cluster's main process) for the metrics. The balancer cannot count these errors, because it
-never sees them."""
+for the metrics. The balancer cannot count these errors, because it never sees them."""
 
 import asyncio
 from collections import Counter

@@ -1,9 +1,9 @@
 """``wsgi.file_wrapper``: send a file as the body of a WSGI response.
 
-A large regular file is passed to the HTTP gateway, the process that holds the client's connection.
-The gateway has the kernel send the file to the client. The worker reads any other file, and sends
-its bytes in messages. Examples are the result of ``gzip.open``, and Flask's answer to a request
-with a ``Range`` header.
+A large regular file is passed to the HTTP gateway, which holds the client's connection. The gateway
+has the kernel send the file to the client. The worker reads any other file, and sends its bytes in
+messages. Examples are the result of ``gzip.open``, and Flask's answer to a request with a ``Range``
+header.
 
 The worker also reads a regular file itself if the gateway uses TLS, or if the application has any
 remote workers. In the second case, that applies to the application's local workers, too.

@@ -1,9 +1,8 @@
 """Open the body of an HTTP request, and exchange file descriptors with the HTTP gateway.
 
-The *gateway* is the process that accepts HTTP connections and passes their requests on. A small
-body arrives in the request itself. If the gateway runs on this machine, it keeps a large body in a
-temporary file, and passes the descriptor over a Unix socket. This module uses ``_socket`` and not
-``socket``, because the application may have replaced Python's socket class.
+A small body arrives in the request itself. If the gateway runs on this machine, it keeps a large
+body in a temporary file, and passes the descriptor over a Unix socket. This module uses ``_socket``
+and not ``socket``, because the application may have replaced Python's socket class.
 """
 
 import _socket

@@ -1,6 +1,6 @@
 """With ``--otel``: run each call of a web application inside an OpenTelemetry span.
 
-There is one span for each *attempt*, that is, for each time that a request is sent to a worker.
+There is one span for each attempt.
 """
 
 from collections.abc import Callable, Iterator

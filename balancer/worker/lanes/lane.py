@@ -1,7 +1,7 @@
-"""A *lane*: one request of a worker with ``--concurrency``, from its arrival to the last reply.
+"""The lane of one request in a worker with ``--concurrency``, from its arrival to the last reply.
 
-The *lane server* reads the worker's sockets on the event loop, and opens a lane for each request.
-The request itself runs in an asyncio task or in a thread, and uses its lane to receive and to send.
+The lane server reads the worker's sockets on the event loop, and opens a lane for each request. The
+request itself runs in an asyncio task or in a thread, and uses its lane to receive and to send.
 """
 
 import asyncio

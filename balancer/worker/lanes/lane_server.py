@@ -1,18 +1,16 @@
 """The main loop of a worker with ``--concurrency``: read the sockets, and run each request in a
 lane.
 
-A *lane* carries one request at a time, and is identified by the ZeroMQ envelope of its messages. A
-plain client has one lane. A balancer has many, which it numbers from 1, and it uses *lane 0* for
-messages about the whole process. In lane 0 it first sends a *ping*, whose reply tells it the number
-of lanes, and then a heartbeat, the *pulse*, at intervals. The worker's own messages in lane 0 are
-called *notices*. Only the event loop answers the pulses, so these answers show that it is not
-blocked.
+A lane is identified by the ZeroMQ envelope of its messages. A plain client has one lane. A balancer
+has many, which it numbers from 1, and it uses *lane 0* for messages about the whole process. In
+lane 0 it first sends a ping, whose reply tells it the number of lanes, and then pulses at
+intervals. The worker's own messages in lane 0 are called *notices*. Only the event loop answers the
+pulses, so these answers show that it is not blocked.
 
 If the balancer is lost or a new one connects, the lanes of the earlier balancer are *abandoned*.
 That ends their streams. Other requests keep their lanes until they end or their time is over.
 
-A *stream* is a result that is sent in *chunks*. The balancer answers each chunk, by asking for the
-next one or by closing the stream.
+The balancer answers each chunk of a stream, by asking for the next one or by closing the stream.
 """
 
 import asyncio
@@ -390,8 +388,8 @@ class LaneServer:
         sockets = self._setup.sockets
         has_room = len(self.lanes) < self._setup.concurrency
         # If a cancelled request still runs, the earlier balancer may already have ordered the
-        # supervisor, the parent process of a worker with ``--key``, to kill this process. Take no
-        # requests from the new balancer until that request has ended.
+        # supervisor to kill this process. Take no requests from the new balancer until that request
+        # has ended.
         may_be_killed = sockets.has_supervisor and any(
             lane.is_cancelled for lane in self.lanes.values()
         )

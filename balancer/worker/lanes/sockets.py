@@ -1,8 +1,4 @@
-"""The ROUTER sockets of a worker with ``--concurrency``, unencrypted or encrypted (``--key``).
-
-Such a worker runs several requests at once, each in a *lane*. A worker with a key also has a
-*supervisor*, a parent process that kills it if it hangs or if the balancer orders that.
-"""
+"""The ROUTER sockets of a worker with ``--concurrency``, unencrypted or encrypted (``--key``)."""
 
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence

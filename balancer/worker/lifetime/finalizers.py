@@ -4,10 +4,9 @@ Python leaves that work to the garbage collector. But a worker has frozen the ob
 at its start (``gc.freeze``), and the collector skips frozen objects.
 
 A *fresh* worker, which has imported its handler itself, simply unfreezes them at its exit. A
-*forked* worker got them from its *template*, the process that has preloaded the handler, and must
-not unfreeze them: the collector would copy all of the template's memory, and finalize objects that
-the other workers still use. So a forked worker finalizes only the objects that it has created
-itself, and flushes all files.
+*forked* worker got them from its template, and must not unfreeze them: the collector would copy all
+of the template's memory, and finalize objects that the other workers still use. So a forked worker
+finalizes only the objects that it has created itself, and flushes all files.
 """
 
 import ctypes

@@ -1,2 +1,1 @@
-"""``--preload``: a *template* process loads the handler once, and the workers are forked from
-it."""
+"""``--preload``: a template process loads the handler once, and the workers are forked from it."""

@@ -1,4 +1,4 @@
-"""Prepare a *template*, the process that preloads the handler, for forking workers.
+"""Prepare a template for forking workers.
 
 Each worker inherits the template's unwritten buffers and its finalizers. Without these steps, every
 worker would write the same buffers and run the same finalizers when it ends.

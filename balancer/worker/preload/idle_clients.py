@@ -1,9 +1,8 @@
 """Make it safe to fork workers after the handler's import has created a ``Client`` of this package.
 
-With ``--preload``, a *template* process imports the handler, and the workers are forked from it. A
-client's connections do not survive a fork, but the client opens new ones in each process that uses
-it. So the template only has to close its own connections, which it can do if no call is in progress
-on them.
+A client's connections do not survive a fork, but the client opens new ones in each process that
+uses it. So the template only has to close its own connections, which it can do if no call is in
+progress on them.
 """
 
 from typing import Any

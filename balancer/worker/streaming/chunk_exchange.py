@@ -1,10 +1,9 @@
 """Send what a generator yields: the exchange of a function's stream.
 
-A *step* is the generator's work up to its next ``yield``, and a *chunk* is what it yields, packed.
-If the client reads *bundles* (``protocol/wire/bundles.py``), the generator runs ahead of it, and
-the chunks that are unsent travel in one message. For any other client, each step waits for the
-client's request. Only those requests tell which kind the client is, so the second step always
-waits.
+A *step* is the generator's work up to its next ``yield``. If the client reads bundles
+(``protocol/wire/bundles.py``), the generator runs ahead of it, and the chunks that are unsent
+travel in one message. For any other client, each step waits for the client's request. Only those
+requests tell which kind the client is, so the second step always waits.
 """
 
 from collections import deque

@@ -1,7 +1,6 @@
 """The messages between worker and balancer about one request whose result may be a stream.
 
-These messages are an *exchange*. User code produces the result in *parts*: a web application writes
-them, and a generator yields them. Subclasses of ``Turns`` buffer the parts and make the messages.
+Subclasses of ``Turns`` buffer the parts of such an exchange, and make its messages.
 
 **Worker and balancer take turns** (``Turn``). The worker has the first turn. It gives the turn to
 the balancer by sending a chunk, or a *question*, which asks whether the client still waits. The

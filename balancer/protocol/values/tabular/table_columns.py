@@ -1,10 +1,10 @@
 """Write and read the columns and the axes of pandas' tables. ``plain_tables.py`` gives their plain
 form.
 
-A *column* is sent as ``[how, name of the dtype, *parts]``. A *block*, in which pandas keeps several
-columns of one NumPy dtype, is sent as one column with all their cells. An *axis* is the labels of
-the rows or of the columns. A *gap* is a missing value. A received form is not trusted, so it only
-selects among the types that are named here.
+A *column* is sent as ``[how, name of the dtype, *parts]``. A block (``tables.py``) is sent as one
+column with all their cells. An *axis* is the labels of the rows or of the columns. A *gap* is a
+missing value. A received form is not trusted, so it only selects among the types that are named
+here.
 """
 
 import math

@@ -4,8 +4,8 @@ libzmq does the cryptography, but it cannot limit the time and size of a handsha
 keys on one port. So our code accepts the TCP connection itself. It has one libzmq socket for each
 secret key, and relays the peer's handshake to one after the other until a socket accepts it.
 
-The *peer* is the program that has connected to us. Each side begins with its *greeting*: 64 bytes
-that name its protocol version and its security mechanism.
+Each side begins with its greeting: 64 bytes that name its protocol version and its security
+mechanism.
 """
 
 from balancer.protocol.wire.encoding import WireError

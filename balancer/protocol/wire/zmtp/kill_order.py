@@ -1,16 +1,14 @@
 """The order by which a balancer makes a supervisor kill a remote worker that is stuck in a request.
 
-A remote worker runs under a supervisor process, which relays the worker's encrypted connection to
-the balancer (the link). The order cannot travel on the link: a busy worker reads nothing, and its
-supervisor cannot decrypt. So the balancer opens a new connection and sends a ZeroMQ greeting whose
-unused bytes end with a token.
+A remote worker's supervisor relays the worker's encrypted link to the balancer. The order cannot
+travel on the link: a busy worker reads nothing, and its supervisor cannot decrypt. So the balancer
+opens a new connection and sends a ZeroMQ greeting whose unused bytes end with a token.
 
 The token is the random identity of the link whose request the worker is running. The order exposes
 the token, but an eavesdropper gains nothing: before the order, the token was only ever sent
 encrypted, and by the time of the order, the balancer has given up that link.
 
-The byte before the token says whether the handler may unwind, that is, get an exception and run its
-cleanup before it is killed.
+The byte before the token says whether the handler may unwind.
 
 A supervisor cannot encrypt messages for the link, so it has only a few ways to tell the balancer
 anything: MEMORY_NOTICE, STOP_NOTICE, the flags in its greeting, and ``exit_question.py``.

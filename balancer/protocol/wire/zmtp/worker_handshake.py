@@ -4,9 +4,7 @@ libzmq reports neither the protocol version of a peer nor why a handshake failed
 runs a handshake of its own. The versions are distinguished as in https://rfc.zeromq.org/spec/37/,
 "Backwards Interoperability". This module does no I/O: ``examine`` yields what to send and to read.
 
-Each side of a handshake first sends its *greeting*, whose first ten bytes are the *signature*. A
-remote worker with a key has a *supervisor*: a process that owns the worker's port, and that kills
-and restarts the worker.
+Each side of a handshake first sends its greeting, whose first ten bytes are the *signature*.
 """
 
 from collections.abc import Generator
@@ -66,7 +64,7 @@ class Capabilities(NamedTuple):
     takes_kill_orders: bool = False
     """True if the worker has a supervisor that kills or restarts it at the balancer's order."""
     has_lanes: bool = False
-    """True if the worker runs several requests at once, each in a so-called lane."""
+    """True if the worker has lanes."""
     cannot_start: bool = False
     """True if the supervisor reports that the latest start of its worker has failed."""
     runs_this_package: bool = False

@@ -27,10 +27,9 @@ A worker is paused only after more errors in a row than any worker of its pool h
 or after two failed tests. Otherwise a load that consists mostly of bad requests would keep healthy
 workers paused.
 
-A failing worker that neither the launcher nor a supervisor can restart is *ejected* instead: it
-gets no requests for a time that doubles with each ejection. The same happens to a replacement that
-fails in the same way before its first success. If the option ``ejection`` is off, none of this
-happens.
+A failing worker that neither the launcher nor a supervisor can restart is ejected instead, for a
+time that doubles with each ejection. The same happens to a replacement that fails in the same way
+before its first success. If the option ``ejection`` is off, none of this happens.
 """
 
 from collections.abc import Sequence

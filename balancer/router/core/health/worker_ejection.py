@@ -1,13 +1,12 @@
-"""Decide which workers are *ejected*: they get no requests for a while, after bad attempts in a
-row.
+"""Decide which workers are ejected after bad attempts in a row, and for how long.
 
 A bad attempt is an invalid reply or a timeout. An answer or an empty reply that comes in time
 resets the worker's count, and a new process starts with a count of zero.
 
-A process with *lanes* runs several requests at once. If one of them hangs, only that request is
-cancelled, so a process in which every request hangs would never be killed. Such a process is
-replaced when three attempts have been cancelled for taking too long, and the process has given no
-valid reply since the first of them began.
+If one request hangs in a process with lanes, only that request is cancelled, so a process in which
+every request hangs would never be killed. Such a process is replaced when three attempts have been
+cancelled for taking too long, and the process has given no valid reply since the first of them
+began.
 """
 
 from balancer.protocol.default_limits import Limits

@@ -1,8 +1,8 @@
 """Cancel requests: forget them, and kill the workers that are busy with nothing else.
 
 A worker that is busy with a batch continues, because the other requests of the batch need it. So
-does a worker that cannot be killed. A worker with *lanes*, which runs several requests at once, is
-not killed either: it is told to cancel that one request.
+does a worker that cannot be killed. A worker with lanes is not killed either: it is told to cancel
+that one request.
 """
 
 from balancer.protocol.vocabulary import AttemptFailure, Reason

@@ -11,11 +11,7 @@ A request never runs twice at once. If we kill its worker or cancel its lane, th
 outside the queue until that run has ended. So does its error, or the client's next call could
 overlap with that run. A hedged request waits only for the attempt that fails last.
 
-Two terms are used below:
-
-- A request is *hedged* if it was sent to a second worker because its first worker is slow.
-- A *strike* is a worker's death or a timeout that the request has certainly caused. At
-  ``Limits.strikes`` strikes, the request is refused as *poison*, to protect the other workers.
+At ``Limits.strikes`` strikes, a request is refused as poisoned, to protect the other workers.
 """
 
 from dataclasses import replace

@@ -1,7 +1,6 @@
 """What the failover must consider when the failed attempt ran in a lane.
 
-A worker with ``--concurrency`` runs several requests in one process, each in a *lane*. So a request
-can fail through the fault of its neighbour.
+Lanes share a process, so a request can fail through the fault of its neighbour.
 """
 
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Handle the faults that concern all lanes of a worker, although its process lives.
 
-A worker with ``--concurrency`` runs several requests in one process, each in a *lane*.
-
 - The worker's event loop is **blocked**. The worker gets no new requests until the loop runs again.
   Its requests stay with it until their limits, because their threads may still be running.
 - A request **ignores its cancellation**, as it must if it runs in a thread or blocks the loop. The

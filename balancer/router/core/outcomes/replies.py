@@ -11,10 +11,9 @@
 A reply is *late* if its attempt has timed out. The late answer of a worker that cannot be killed
 still counts if its request is open.
 
-A worker's *assignment* is the request or batch that it runs. In a process that runs several
-requests at once, each request has a *lane*, which has a ``Worker`` record of its own. So ``worker``
-below may be a lane. For a lane, ``worker.process`` is the process that the lane belongs to. For any
-other worker, it is the worker itself.
+Each lane has a ``Worker`` record of its own, so ``worker`` below may be a lane. For a lane,
+``worker.process`` is the process that the lane belongs to. For any other worker, it is the worker
+itself.
 """
 
 from dataclasses import replace

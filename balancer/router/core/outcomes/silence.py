@@ -1,8 +1,7 @@
 """Find the time limit from which the balancer derives how long a busy remote worker may be silent.
 
-A worker is *silent* while nothing arrives from it, as during a network outage. The balancer treats
-it as lost after a fraction of the time limit that is computed here (``allowed_silence_s`` in
-``router/links/worker_heartbeat.py``).
+The balancer treats a silent worker as lost after a fraction of the time limit that is computed here
+(``allowed_silence_s`` in ``router/links/worker_heartbeat.py``).
 
 Treating a worker as lost throws away its work. So the longer a job may take, the longer the silence
 that is tolerated. But if a request could fail over to another worker, the silent worker must be

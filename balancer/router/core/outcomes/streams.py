@@ -1,11 +1,11 @@
 """Streams: results that a worker yields in chunks, each when its client asks for it.
 
 The first request of a stream is like any other, until a worker answers it with a chunk. That worker
-then keeps its *assignment*, the record of what it runs, and is busy until the stream has ended. The
-client asks for each further chunk with a request of its own. This request has a deadline and a
-timeout like any other, but only the stream's worker can answer it.
+then keeps its assignment, and is busy until the stream has ended. The client asks for each further
+chunk with a request of its own. This request has a deadline and a timeout like any other, but only
+the stream's worker can answer it.
 
-A process with ``--concurrency`` runs each stream in a *lane*. ``worker`` below is then the lane.
+In a process with lanes, ``worker`` below is the stream's lane.
 """
 
 from math import inf

@@ -1,12 +1,11 @@
-"""Fail an attempt at its *limit*, and kill its worker.
+"""Fail an attempt at its limit, and kill its worker.
 
-An *attempt* is one request, or one batch of requests, sent to one worker. ``time_limits.py``
-computes its limit. The request goes on when the killed process has ended (``failover.py``).
+``time_limits.py`` computes the limit. The request goes on when the killed process has ended
+(``failover.py``).
 
-- If the request's deadline comes first, the client gets its 504, and the worker is *overdue*: it
-  may run until the limit, and gets no other request meanwhile.
-- A process that runs several requests at once has a *lane* for each, so ``worker`` below may be a
-  lane. Then only its request is cancelled.
+- If the request's deadline comes first, the client gets its 504, and the worker is overdue: it may
+  run until the limit, and gets no other request meanwhile.
+- ``worker`` below may be a lane. Then only its request is cancelled.
 - A worker that somebody else has started without a supervisor cannot be killed. Its request goes on
   at the limit all the same, and the worker is overdue until it replies.
 

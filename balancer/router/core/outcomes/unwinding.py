@@ -1,13 +1,11 @@
-"""Decide whether a handler may *unwind*, that is, run its ``finally`` and ``with`` blocks, before
-its worker is killed.
+"""Decide whether a handler may unwind before its worker is killed.
 
-A *run* is one worker's work on a request or batch. A run may unwind only if the kill ends each of
-its requests. Otherwise a ``finally`` block could delete the input that the next run needs. And if a
-request has ended earlier, the block could delete the result of a call that its client has made
-since.
+A run may unwind only if the kill ends each of its requests. Otherwise a ``finally`` block could
+delete the input that the next run needs. And if a request has ended earlier, the block could delete
+the result of a call that its client has made since.
 
-Two kinds of process never unwind: a process that runs several requests at once (``--concurrency``),
-and a process that still runs a request from before a restart of the balancer.
+Two kinds of process never unwind: a process with lanes, and a process that still runs a request
+from before a restart of the balancer.
 """
 
 from balancer.router.core.pools.pool import Worker

@@ -1,22 +1,18 @@
 """Handle worker processes that come and go.
 
-A *slot* is a worker's place in its pool, and one process after another fills it. A process joins in
-two steps: it connects, and is then reported as ready, usually after it has answered a first ping.
-It leaves in one of two ways:
+A process joins in two steps: it connects, and is then reported as ready, usually after it has
+answered a first ping. It leaves in one of two ways:
 
-- It is *retired*, because it is not needed any more. It finishes its requests, and is then
-  *released*: the balancer disconnects from it.
-- It is *lost*, because it has died or we kill it. Its attempts fail, and ``failover.py``
-  decides what becomes of their requests.
+- It is retired, because it is not needed any more. It finishes its requests, and is then released.
+- It is lost, because it has died or we kill it. Its attempts fail, and ``failover.py`` decides what
+  becomes of their requests.
 
-A *successor* is a process that connects while the older process of its slot still works. The
-successor takes over the slot when it is ready, which retires the older process, or as soon as the
+A successor takes over its slot when it is ready, which retires the older process, or as soon as the
 older process is lost. A pool with ``stop_first`` has no successors. There the slot is *vacated*,
 and stays empty until the older process has ended and the next has started.
 
-A process with ``--concurrency`` runs several requests at once, each in a *lane*. If the process is
-lost, so are all its lanes. Where a worker without lanes would be killed because of its request,
-only the request in the lane is cancelled.
+If a process with lanes is lost, so are all its lanes. Where a worker without lanes would be killed
+because of its request, only the request in the lane is cancelled.
 
 ``pools/worker_states.py`` has the states, and ``replies.py`` handles the replies.
 """
@@ -129,8 +125,8 @@ class Workers:
             self._retire(worker, now)
 
     def on_slot_spare(self, slot: str, pool: Pool, state: Spare, now: float) -> None:
-        """Retire the slot's process, if it has one, and keep the slot as a *spare*, which gets a
-        new worker when requests need it (``scaling.py``)."""
+        """Retire the slot's process, if it has one, and keep the slot as a spare
+        (``scaling.py``)."""
         for worker in self._core.pools.make_spare(slot, pool, state):
             self._retire(worker, now)
 

@@ -1,8 +1,4 @@
-"""What a worker is busy with: one request or a batch, and how long that may take.
-
-An *attempt* is one request or batch sent to one worker. At its *limit* the worker is killed
-(``time_limits.py``).
-"""
+"""What a worker is busy with: one request or a batch, and how long that may take."""
 
 from dataclasses import dataclass
 

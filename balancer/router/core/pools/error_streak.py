@@ -1,9 +1,6 @@
 """Count a worker's handler errors in a row, and the tests of its probation.
 
-Errors in a row may come from a broken worker or from bad requests. To tell which, the worker is put
-on *probation*, which has *rounds*. In each round some requests go to the other workers, and then
-this worker gets one request as a *test*. A worker that fails enough tests is *failing*, and is
-replaced. ``health/failing_workers.py`` has the whole rule.
+``health/failing_workers.py`` has the whole rule, and explains its words.
 """
 
 PROBATION_FROM = 3
@@ -33,8 +30,7 @@ class ErrorStreak:
         error. A failed test of another worker on probation is not counted as an error."""
         self.key_hash: bytes | None = None
         """The hash of the session key of the worker's latest request, or None if that request had
-        no key. Requests with the same session key prefer the same worker, the key's *usual
-        worker*."""
+        no key."""
         self._tested_hash: bytes | None = None
         """The value that ``key_hash`` had when the current round began."""
         self.has_own_session = False

@@ -1,8 +1,5 @@
 """Record which of a pool's workers are lost or at risk, for the rules in
 ``requests/containment.py``.
-
-A *slot* is a worker's place in its pool. A *suspect* is a request that may have crashed or hung a
-worker. A worker that runs several requests at once has a *lane* for each.
 """
 
 BROKEN_FROM = 2

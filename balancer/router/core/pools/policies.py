@@ -13,10 +13,10 @@ from balancer.router.core.pools.worker_states import State
 def by_preference(pool: Pool) -> Iterable[Worker]:
     """Return the idle workers of the pool in the order in which they are asked.
 
-    The pool's policy gives the basic order. Among workers that run several requests at once, the
-    workers with the fewest requests come first. A worker whose handler has raised several errors in
-    a row is on *probation* (``error_streak.py``). It comes first when it is due to be tested with
-    another request, and otherwise last.
+    The pool's policy gives the basic order. Among workers with lanes, the workers with the fewest
+    requests come first. A worker whose handler has raised several errors in a row is on probation
+    (``error_streak.py``). It comes first when it is due to be tested with another request, and
+    otherwise last.
     """
     policy = pool.settings.policy
     idle: Iterable[Worker]

@@ -1,14 +1,6 @@
 """The balancer's record of one pool and of each worker in it.
 
-A *slot* is a worker's place in its pool. One process after another fills the slot, each with a
-higher *incarnation* number. A *successor* is a slot's new process that starts while the older
-process still works. A process with ``--concurrency`` runs several requests at once, each in a
-*lane*. A pool with a *range* starts and stops workers on demand, and its slots without a worker are
-*spare*. A worker is *in rotation* while it is idle or busy. An *ejected* worker is paused because
-of its failures. ``worker_states.py`` explains all states.
-
-An *attempt* is one request or batch sent to one worker. A *retired* worker finishes its requests
-and gets no new ones. The *launcher* is the cluster's main process, which starts the local workers.
+``worker_states.py`` explains the states of a worker.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,6 @@
 """Find the pools that serve a request, by its route and their weights.
 
-A *route* is a name in a request that selects pools. A pool lists the routes that it serves as
-*patterns*. If several pools match a route equally well, their *weights* can divide its requests
-among them.
+If several pools match a route equally well, their weights can divide its requests among them.
 """
 
 from collections.abc import Sequence

@@ -1,15 +1,15 @@
 """Send requests with the same session key to the same worker, by rendezvous hashing.
 
-A *slot* is a worker's place in its pool. For each key, each slot has a hash that is computed from
-the key and the slot's name alone. Sorted by these hashes, the slots form the key's *own order*, and
-the first slot is the key's *home*. If the worker there is down, the key goes to the next slot of
-its order. So the keys of a dead worker spread over all other workers, and no other key moves. A new
-slot takes its share of the keys from all slots.
+For each key, each slot has a hash that is computed from the key and the slot's name alone. Sorted
+by these hashes, the slots form the key's *own order*, and the first slot is the key's *home*. If
+the worker there is down, the key goes to the next slot of its order. So the keys of a dead worker
+spread over all other workers, and no other key moves. A new slot takes its share of the keys from
+all slots.
 
-The home is also called the key's *usual worker*. A reply tells the client ``hit`` if it comes from
-the key's home. It says ``moved`` if it comes from another slot or another pool. A worker that was
-drained (told to finish its work and take no more) has left its pool, unlike a worker that is down.
-Until it is back, other slots are the homes of its keys, so their replies say ``hit``.
+The home is the key's usual worker. A reply tells the client ``hit`` if it comes from the key's
+home. It says ``moved`` if it comes from another slot or another pool. A worker that was drained has
+left its pool, unlike a worker that is down. Until it is back, other slots are the homes of its
+keys, so their replies say ``hit``.
 
 A key has a home in each pool. Pools with weights divide the keys among them. If the weights change,
 only as many keys move as the new shares need.

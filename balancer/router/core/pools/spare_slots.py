@@ -1,4 +1,4 @@
-"""The states of a *spare* slot: a place in a pool that gets a worker only when requests need one.
+"""The states of a spare slot.
 
 Only a pool with a range, whose number of workers follows the load, has spare slots.
 
@@ -7,9 +7,9 @@ Only a pool with a range, whose number of workers follows the load, has spare sl
     FREE --StartWorker--> STARTING --ready--> (in use) --StopWorker--> STOPPING --exited--> FREE
 
 A slot that is FREE or STOPPING has no entry among its pool's workers, so the balancer never
-mistakes it for a worker that is down. Only the launcher, the process that starts the workers, knows
-for certain whether a slot has a process. So when the launcher reports with the event ``SlotSpare``
-that a slot has no worker, the core accepts that in any state.
+mistakes it for a worker that is down. Only the launcher knows for certain whether a slot has a
+process. So when the launcher reports with the event ``SlotSpare`` that a slot has no worker, the
+core accepts that in any state.
 """
 
 from enum import StrEnum

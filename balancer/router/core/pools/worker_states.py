@@ -2,7 +2,7 @@
 
 A worker runs one request or one batch at a time. That is the loop of IDLE and BUSY, in which a
 healthy worker stays. ``Pools.move`` keeps the IDLE workers in ``Pool.idle``, and requests normally
-go only to those. A worker in these two states is *in rotation*: requests wait for it. ::
+go only to those. A worker in these two states is in rotation: requests wait for it. ::
 
     DOWN --CONNECTED--> CONNECTING
                             | READY
@@ -37,11 +37,10 @@ go only to those. A worker in these two states is *in rotation*: requests wait f
 The signal YIELDED means that the worker has sent a chunk of a streamed result. The worker is then
 BUSY until the stream ends, unless it is DRAINING.
 
-With ``--concurrency``, a process runs several requests at once, each in a *lane* (``lanes.py``).
-Each lane moves between IDLE, BUSY and OVERDUE like a worker. Where a worker would be killed, a lane
-is CANCELLED until it replies. For the process itself, FORWARDED means that it has no room left, and
-REPLIED that it has room again. WITHDRAWN makes the process OVERDUE, so that it gets no requests,
-for example while its event loop is blocked or it is about to exit.
+Each lane (``lanes.py``) moves between IDLE, BUSY and OVERDUE like a worker. Where a worker would be
+killed, a lane is CANCELLED until it replies. For the process itself, FORWARDED means that it has no
+room left, and REPLIED that it has room again. WITHDRAWN makes the process OVERDUE, so that it gets
+no requests, for example while its event loop is blocked or it is about to exit.
 
 ``outcomes/workers.py`` gives the signals for processes that come and go, ``scheduling/attempts.py``
 gives FORWARDED, ``outcomes/replies.py`` REPLIED and ``outcomes/timeouts.py`` TIMED_OUT. EJECTED

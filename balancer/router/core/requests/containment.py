@@ -1,14 +1,14 @@
 """Say which workers may take a request that has lost a worker, so that a bad request cannot take a
 pool out of service, and a broken worker cannot get good requests refused.
 
-1. A *suspect* (``suspicion.py``) waits behind the other requests, and gets a worker only while less
+1. A suspect (``suspicion.py``) waits behind the other requests, and gets a worker only while less
    than a third of its pool is being replaced or runs another suspect. A dead worker that will not
    come back does not count.
-2. A *slot*, a worker's place in its pool, is *broken* once two requests that were no suspects have
-   died there, with no reply in between. It does not count for rule 1, and its crashes make no
-   suspects, unless all slots have crashed. A request that has lost a worker avoids it. After a
-   second loss, it also avoids every slot whose latest attempt has ended in a death, because a whole
-   machine may be broken. It avoids a slot only while a better one is up or starting.
+2. A slot is *broken* once two requests that were no suspects have died there, with no reply in
+   between. It does not count for rule 1, and its crashes make no suspects, unless all slots have
+   crashed. A request that has lost a worker avoids it. After a second loss, it also avoids every
+   slot whose latest attempt has ended in a death, because a whole machine may be broken. It avoids
+   a slot only while a better one is up or starting.
 
 A broken slot is always the first to be idle again. Without rule 2, it would get all attempts of a
 healthy request, which would then be refused as poison. It is neither paused nor restarted more

@@ -9,7 +9,7 @@ A hint is a list of *causes*, and each cause is taken from the request's records
 
 A cause comes with advice only if following that advice can get the request answered.
 
-A *slot* is a worker's place in its pool. Error messages name each worker by its slot.
+Error messages name each worker by its slot.
 """
 
 from collections.abc import Iterable, Sequence

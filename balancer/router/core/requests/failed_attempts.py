@@ -2,10 +2,6 @@
 
 Each failure settles three questions: whether the request may have run, whether it is to blame for
 the failure, and which workers may still get it. Nothing here changes the request's phase.
-
-A *slot* is a worker's place in its pool, which a new process fills after a death. A request gets a
-*strike* for each worker that it has certainly killed or hung. A process with *lanes* runs several
-requests at once.
 """
 
 from collections.abc import Sequence

@@ -1,8 +1,4 @@
-"""Count the open inner calls of each request.
-
-An *inner call* is a request that a handler sends to its own cluster. Its *outer* request is the one
-that the handler is working on.
-"""
+"""Count the open inner calls of each request."""
 
 from collections import Counter
 

@@ -204,10 +204,9 @@ class Queue:
         """Merge the requests from the queues of several pools into one order.
 
         The requests are sorted by ``urgency``, which keeps each pool's round robin among its
-        clients. A *sender* is one source of requests within a client, such as one ``map``. The
-        positions that a sender's requests of one urgency have in the sorted list are then refilled
-        with the same requests in the order in which they were queued, whichever pool they waited
-        for.
+        clients. The positions that the requests of one sender (``fair_order.py``) and one urgency
+        have in the sorted list are then refilled with the same requests in the order in which they
+        were queued, whichever pool they waited for.
         """
         own: defaultdict[tuple[object, ...], deque[Request]] = defaultdict(deque)
         waiting = {request.id: request for request in requests}

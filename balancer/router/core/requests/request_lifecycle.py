@@ -14,9 +14,8 @@ and it ends in exactly one of three::
              v                 v                 v
           ANSWERED          REFUSED           DROPPED
 
-RUNNING means that a worker has the request, and that this attempt has not timed out. A slow request
-may be *hedged*, which sends it to a second worker. It then stays RUNNING until both attempts have
-failed.
+RUNNING means that a worker has the request, and that this attempt has not timed out. A hedged
+request stays RUNNING until both attempts have failed.
 
 QUEUED means that the request has no such attempt. It waits for a busy worker, for the replacement
 of a dead worker, or for the delay after a handler's ``Retry``. Normally it goes to an idle worker
@@ -125,8 +124,8 @@ class Request:
         self.failover_s = 0.0
         """The time that is added to the timeout at the first attempt (``Limits.wait_s``)."""
         self.deadline = inf if arrival.is_item else deadline
-        """The instant at which the request's time is over. It is infinite for an *item*, such as a
-        job of ``map``, while the item waits for a worker (``scheduling/item_clock.py``)."""
+        """The instant at which the request's time is over. It is infinite for an item while it
+        waits for a worker (``scheduling/item_clock.py``)."""
         self.stream: StreamId | None = None
         """The client's id for the streamed result that this request begins or continues, if any."""
         self.placement = Placement(pools, affinity, arrival.once or arrival.exclusive)

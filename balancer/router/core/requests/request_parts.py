@@ -1,12 +1,7 @@
 """Four parts of a ``Request``: its placement, waits, runs and history.
 
-A *slot* is a worker's place in its pool. A request is *hedged* if it was sent to a second worker
-because the first is slow.
-
-An *attempt* is one forwarding of a request to a worker. An *item* is a job of ``map`` or
-``submit``, whose timeout begins when a worker starts on it. A *lane* is the place of one request in
-a worker that runs several at once. A request marked ``once`` must never run twice, and an
-*exclusive* request must never run on two workers at the same time.
+A request marked ``once`` must never run twice, and an *exclusive* request must never run on two
+workers at the same time.
 """
 
 from dataclasses import dataclass

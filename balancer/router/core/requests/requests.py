@@ -1,9 +1,6 @@
 """All open requests: accept or refuse new ones, and end each exactly once.
 
-A request is *open* from its acceptance until it is answered, refused or dropped. An *attempt* is
-one forwarding of a request to a worker. A worker's *assignment* is the request or batch that it
-runs. A *lane* is the place of one request in a worker that runs several at once. A handler
-*unwinds* if it gets to run its ``finally`` and ``with`` blocks before its worker is killed.
+A request is *open* from its acceptance until it is answered, refused or dropped.
 """
 
 from collections import defaultdict

@@ -1,8 +1,7 @@
 """The record of the harm that a request may have done to workers.
 
-A request with enough evidence against it is a *suspect*, and ``containment.py`` keeps it from
-taking its pool down. A process with *lanes* runs several requests at once, so one request can take
-the others down with it.
+A request with enough evidence against it is a suspect, and ``containment.py`` keeps it from taking
+its pool down. In a process with lanes, one request can take the others down with it.
 """
 
 from dataclasses import dataclass

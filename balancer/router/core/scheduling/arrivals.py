@@ -1,8 +1,8 @@
 """Accept new requests, and hand them to the scheduler.
 
 Requests that the main loop has read in the same turn are scheduled as a group, so that they can go
-to a worker in one message, as a *batch*. Otherwise the first request would be sent alone, and the
-others would have to wait.
+to a worker as one batch. Otherwise the first request would be sent alone, and the others would have
+to wait.
 """
 
 from itertools import groupby

@@ -1,9 +1,7 @@
 """Start attempts: send one request or a batch to a worker, and set the timer of the attempt.
 
-An *attempt* is one forwarding of a request to a worker. The worker's *assignment* records what it
-runs, and with which time limits. A process with ``--concurrency`` runs each attempt in a *lane*,
-which has a ``Worker`` record of its own. Once the lane is chosen, it takes the place of the worker
-in the functions below.
+Each lane has a ``Worker`` record of its own. Once a lane is chosen, it takes the place of the
+worker in the functions below.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Choose the waiting requests that an idle worker gets together in one message, as a *batch*.
+"""Choose the waiting requests that an idle worker gets as one batch.
 
 A request that may have run in a failed attempt is sent alone from then on. If it fails again, no
 other request can be the cause. A request marked ``once`` is always sent alone.

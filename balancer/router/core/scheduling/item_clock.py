@@ -1,10 +1,10 @@
-"""The deadline of an *item*: one of many jobs that a client sends together, as with ``map``.
+"""The deadline of an item.
 
 An item may wait long behind the other jobs, so its timeout does not begin when it arrives. The
-timeout (the item's *clock*) starts with an *attempt*, when the item is sent to a worker. It is
-reset if that attempt fails through no fault of the item. While the clock is not running, the item
-waits without a deadline if it has a worker that is busy or still loading its handler. If it has no
-such worker, it waits for the length of one timeout.
+timeout (the item's *clock*) starts with an attempt. It is reset if that attempt fails through no
+fault of the item. While the clock is not running, the item waits without a deadline if it has a
+worker that is busy or still loading its handler. If it has no such worker, it waits for the length
+of one timeout.
 
 A pool without such a worker has an *outage*, during which ordinary requests are refused before
 their deadlines. An item is refused in that way only once the outage has lasted as long as the

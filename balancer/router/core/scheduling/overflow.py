@@ -67,9 +67,8 @@ def idle_elsewhere(request: Request, full: Pool) -> Worker | None:
 def may_overflow(request: Request, pool: Pool) -> bool:
     """Return True if a request that waits for a busy pool may go to this fallback pool.
 
-    A request with a session key first waits for the usual worker of that key. A *suspect*, which is
-    a request that may have hung or killed workers, stays in its own pool. Otherwise it could take
-    down the workers of two pools.
+    A request with a session key first waits for the usual worker of that key. A suspect stays in
+    its own pool. Otherwise it could take down the workers of two pools.
     """
     placement = request.placement
     affinity = placement.affinity

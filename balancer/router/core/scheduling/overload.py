@@ -1,4 +1,5 @@
-"""Shed load: while a pool is *behind*, refuse the requests that have waited too long.
+"""Shed load: while a pool is behind (``pools/backlog.py``), refuse the requests that have waited
+too long.
 
 Otherwise an overloaded pool would only start requests whose time is almost over, and would answer
 none of them in time.
@@ -15,8 +16,7 @@ finish.
 
 - A free worker refuses the requests that have waited longer than the share allows, but never the
   last waiting request of a priority.
-- A request that may already have run is never refused in this way. Nor is an *item*, such as a job
-  of ``map``, whose timeout begins only with its work.
+- A request that may already have run is never refused in this way. Nor is an item.
 - A request with a session key may wait for the worker that its key prefers, although other workers
   are idle. If the option ``sticky_wait`` allows that for more than half of the timeout, an idle
   worker is no sign that the pool has caught up. The pool then stays behind while any request waits.

@@ -1,8 +1,8 @@
 """Run suspects alone in a process, to find the request that kills or blocks workers with lanes.
 
-A worker with *lanes* runs several requests in one process. If the process dies or its event loop is
-blocked, any of these requests may be the cause. The requests that may be to blame are *suspects*
-(``suspects.py``). A suspect is *proven* once it is known to have killed, hung or blocked a process.
+If a process with lanes dies or its event loop is blocked, any of its requests may be the cause. The
+requests that may be to blame are suspects (``suspects.py``). A suspect is *proven* once it is known
+to have killed, hung or blocked a process.
 
 One process of the pool is *reserved* for the suspects. It finishes its running requests, and then
 takes the suspects one at a time. Among suspects with the same kind of evidence, the newest goes
@@ -15,8 +15,8 @@ Other requests matter more than the suspects, which may therefore miss their dea
 - The reservation ends once another request has spent a quarter of its timeout waiting for the
   process.
 - A request that may have blocked a pool's only process does not run in that pool again. The
-  exception is an *item*, a job of ``map`` or ``submit``. An item runs there again until it is
-  proven, so that one bad job does not make the harmless jobs of a ``map`` fail.
+  exception is an item. It runs there again until it is proven, so that one bad job does not make
+  the harmless jobs of a ``map`` fail.
 
 A streamed result may never end, so a process that sends one is not reserved. A *late* request,
 whose attempt has timed out or was cancelled, may never end either. So a suspect does not wait for a

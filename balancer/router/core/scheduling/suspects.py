@@ -1,8 +1,7 @@
 """Hold back the suspects that must run alone in a process with lanes.
 
-A worker with *lanes* runs several requests in one process. A request that may have killed two such
-processes, or blocked one, waits here until ``own_process.py`` has a process for it alone. It counts
-towards the limits of the queue meanwhile.
+A request that may have killed two processes with lanes, or blocked one, waits here until
+``own_process.py`` has a process for it alone. It counts towards the limits of the queue meanwhile.
 
 If the only evidence is that two processes died while they ran the request among others, it waits
 for one ``try_timeout``, but at most for half of its remaining time. Then it is scheduled like any

@@ -1,13 +1,12 @@
 """Suspend the default time limit of a handler while it calls its own cluster.
 
-A handler, such as a *view* of a web application, may send *inner calls* to other pools of the same
+A handler, such as a view of a web application, may send inner calls to other pools of the same
 cluster, for example to run a slow machine-learning model. A handler that waits for such a call does
 not hang, and must still be there when that call has failed over.
 
-So its attempt (its run on one worker) does not time out while an inner call is open, and its limit
-starts again when the last such call ends. The attempt never gets more than the request's whole
-timeout. If the user has set a ``try_timeout`` for the pool or the request, that limit is never
-suspended.
+So its attempt does not time out while an inner call is open, and its limit starts again when the
+last such call ends. The attempt never gets more than the request's whole timeout. If the user has
+set a ``try_timeout`` for the pool or the request, that limit is never suspended.
 """
 
 from math import inf

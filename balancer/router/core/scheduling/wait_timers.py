@@ -1,8 +1,7 @@
 """Set the timers that limit how long a request waits, and act when they are due.
 
-The start of an *attempt*, when a request is sent to a worker, cancels the request's timers, except
-for its deadline. An *item* is one of many jobs that a client sends together, as with ``map``. It
-has no deadline while it waits for a busy or loading worker (``item_clock.py``).
+The start of an attempt cancels the request's timers, except for its deadline. An item has no
+deadline while it waits for a busy or loading worker (``item_clock.py``).
 """
 
 from math import inf

@@ -12,8 +12,7 @@ worker to which that key is mapped.
 A request avoids each worker that has declined it or sent an invalid reply, and normally each that
 has timed out on it. After a death or a hang, ``requests/containment.py`` restricts it further. All
 other workers are called *untried* below, including the process that replaces a dead worker. An
-*ejected* worker is paused because of its failures, and is asked only if no idle or busy untried
-worker is left. An *overdue* worker has timed out, but still runs its request.
+ejected worker is asked only if no idle or busy untried worker is left.
 
 A request that must wait for a pool may go to a fallback pool instead: see ``overflow.py``.
 """
@@ -42,8 +41,8 @@ class AwaitWorker:
     is_starting: bool = False
     """True if one of the awaited workers is down, and our launcher will start it."""
     is_failing: bool = False
-    """True if the awaited workers all keep failing to start. Only a job of ``map`` or ``submit``
-    (an *item*) waits for such workers."""
+    """True if the awaited workers all keep failing to start. Only an item waits for such
+    workers."""
 
 
 @record

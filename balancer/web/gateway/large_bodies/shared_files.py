@@ -82,8 +82,8 @@ class SharedFiles:
         while True:
             with suppress(OSError):
                 os.unlink(self._path)  # a gateway that has died may have left its socket file
-            # If the runtime directory is missing, just try again. The launcher (the cluster's main
-            # process) restores the directory, and reports it if that fails.
+            # If the runtime directory is missing, just try again. The launcher restores the
+            # directory, and reports it if that fails.
             with suppress(OSError), socket.socket(socket.AF_UNIX) as listener:
                 listener.bind(self._path)
                 listener.listen(socket.SOMAXCONN)
