@@ -8,7 +8,7 @@ from unittest import mock
 import pytest
 
 from balancer import AsyncClient, BadRequest, Cluster, HandlerError, task
-from balancer.worker.handler import load
+from balancer.worker.handler import iterator_of, load
 from balancer.worker.loading.descriptions import describe_handler
 from balancer.worker.loading.handler_import import UnknownHandler, routes_of
 from tests.unit.worker.request_info import about
@@ -154,7 +154,8 @@ trusted = task(unpack=True)(mock.patch.dict({})(pair))
 
 
 def call(name, request):
-    return load(f"{__name__}:{name}").for_route("marked").handle(request, about)
+    result = load(f"{__name__}:{name}").for_route("marked").handle(request, about)
+    return [*iterator_of(result)] if name.endswith("chunks") else result
 
 
 @pytest.mark.slow
