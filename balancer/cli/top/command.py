@@ -23,9 +23,9 @@ def top(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     try:
         from balancer.cli.top.app import run
     except ModuleNotFoundError as error:
-        if error.name != "rich":
+        if error.name not in ("prompt_toolkit", "rich"):
             raise
-        fix = ways_to_install("rich")
+        fix = ways_to_install("prompt_toolkit rich")
         raise ConfigError(f"top needs the optional dependencies of the extra 'ui': {fix}") from None
     return run(name, interval_s)
 

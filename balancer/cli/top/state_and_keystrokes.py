@@ -20,7 +20,7 @@ COMMANDS = {"u": "ready"}
 COMMANDS_TO_CONFIRM = {"d": "drain", "r": "restart", "x": "kill", "K": "kill"}
 """The keys whose command for the selected worker the user must confirm, each with its command."""
 PAGE = 10
-STEPS = {"up": -1, "k": -1, "down": 1, "j": 1, "page up": -PAGE, "page down": PAGE}
+STEPS = {"up": -1, "k": -1, "down": 1, "j": 1, "pageup": -PAGE, "pagedown": PAGE}
 STEPS |= {"home": -_FAR, "end": _FAR}
 """How far each key moves the selection."""
 

@@ -17,6 +17,7 @@ _BOUNDS = {
     "msgspec": ">=0.20",
     "opentelemetry-api": ">=1.30",
     "prometheus-client": ">=0.22",
+    "prompt-toolkit": ">=3.0.52",
     "pydantic": ">=2.14,<3",
     "pyzmq": ">=26,<28",
     "rich": ">=13",

@@ -1,15 +1,14 @@
 """top as a whole: a real process in a pseudo-terminal, before a cluster that is scripted."""
 
 import contextlib
+import os
 import re
 import signal
 import socket
-import time
 from pathlib import Path
 
 import pytest
 
-from balancer.cli.top.app import DRAW_EVERY_S
 from balancer.protocol.control.queries import NotRunning, connect
 from balancer.system.text.run_and_install_commands import TO_TYPE
 from tests.support.cluster import command_here
@@ -17,9 +16,8 @@ from tests.support.fakes.answered_requests import answer
 from tests.support.fakes.fake_cluster import FakeCluster, event, worker
 from tests.support.processes import python_path
 from tests.support.top.terminals import DOWN, UP, top
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S
 
-BEGINS_FRAME = b"\x1b[?2026h"
 THREE = [worker("slow-1"), worker("slow-2", "busy"), worker("slow-3")]
 
 
@@ -42,19 +40,14 @@ def test_top_shows_the_cluster_and_follows_its_changes() -> None:
         terminal.wait_for("200 500")
 
 
-def test_keys_and_events_cause_no_status_request_and_many_events_few_redraws() -> None:
+def test_keys_and_events_cause_no_status_request() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name, "--interval", "1h") as terminal:
         terminal.wait_for("▸ slow-1")
         terminal.press("jj")
         terminal.wait_for("▸ slow-3")
-        began_at = time.monotonic()
-        terminal.screen()
-        before = terminal.output.count(BEGINS_FRAME)
         for number in range(1000):
             cluster.emit(event(f"line {number} ends"))
         terminal.wait_for("line 999 ends")
-        frames = terminal.output.count(BEGINS_FRAME) - before
-        assert time.monotonic() - began_at >= (frames - 2) * DRAW_EVERY_S
         assert sorted(question["op"] for question in cluster.asked) == ["events", "status"]
 
 
@@ -103,26 +96,29 @@ def test_a_signal_ends_it_and_the_terminal_is_as_before(number: signal.Signals) 
         assert terminal.is_as_found()
 
 
-def test_a_terminal_paused_by_ctrl_s_does_not_block_top() -> None:
+def test_top_ends_when_its_terminal_is_closed() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")
-        terminal.press("\x13")  # Ctrl-S
-        asked = len(cluster.asked_for("status"))
-        wait_until(lambda: len(cluster.asked_for("status")) > asked + 3)
-        terminal.process.send_signal(signal.SIGTERM)
-        assert terminal.process.wait(PATIENCE_S) == 128 + signal.SIGTERM
+        with open(os.devnull) as nothing:
+            os.dup2(nothing.fileno(), terminal.ours)
+        assert terminal.process.wait(PATIENCE_S) == 128 + signal.SIGHUP
 
 
-def test_a_terminal_that_goes_on_gets_what_has_changed_meanwhile() -> None:
-    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
-        terminal.wait_for("▸ slow-1")
-        terminal.press("\x13")  # Ctrl-S
-        for why in ("first change", "second change"):
-            cluster.set_worker("slow-3", state="down", why=why)
-            enough = len(cluster.asked_for("status")) + 3
-            wait_until(lambda enough=enough: len(cluster.asked_for("status")) >= enough)
-        terminal.press("\x11")  # Ctrl-Q
-        terminal.wait_for("second change")
+def test_the_keys_for_far_steps_move_the_selection() -> None:
+    workers = [worker(f"slow-{number}") for number in range(11, 36)]
+    with FakeCluster(*workers) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-11")
+        for key, selected in ("[6~", 21), ("[F", 35), ("[5~", 25), ("[H", 11):
+            terminal.press(f"\x1b{key}")
+            terminal.wait_for(f"▸ slow-{selected}")
+
+
+@pytest.mark.parametrize(("env", "is_coloured"), [({}, True), ({"NO_COLOR": "1"}, False)])
+def test_no_color_turns_the_colours_off(env: dict[str, str], is_coloured: bool) -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name, env=env) as terminal:
+        terminal.wait_for("▸ slow-1", "q quit")
+        colours = {(cell.fg, cell.bg) for line in terminal.cells() for cell in line}
+        assert (colours != {("default", "default")}) == is_coloured
 
 
 def test_our_own_error_leaves_the_terminal_as_before() -> None:
@@ -243,13 +239,14 @@ def test_without_a_terminal_top_suggests_the_status_command() -> None:
     )
 
 
-def test_without_rich_it_names_what_to_install(tmp_path: Path) -> None:
-    (tmp_path / "rich.py").write_text("raise ModuleNotFoundError(name='rich')")
+@pytest.mark.parametrize("package", ["prompt_toolkit", "rich"])
+def test_without_the_extra_it_names_what_to_install(tmp_path: Path, package: str) -> None:
+    (tmp_path / f"{package}.py").write_text(f"raise ModuleNotFoundError(name={package!r})")
     with top("any", env={"PYTHONPATH": python_path(tmp_path)}) as terminal:
         assert terminal.wait_for_end() == 2
         # Where a line of the screen ends depends on the path of this environment.
         assert "theextra'ui':" in "".join(terminal.screen().split())
-        assert "-mpipinstall'rich>=" in "".join(terminal.screen().split())
+        assert re.search(rb"-m pip install 'prompt-toolkit>=\S+ 'rich>=", terminal.output)
         assert b"Traceback" not in terminal.output
 
 

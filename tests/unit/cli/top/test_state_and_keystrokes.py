@@ -44,8 +44,8 @@ def said(model: Model, now: float = 1_001.0) -> str:
         (["up"], "a-1"),
         (["j", "j", "j", "j", "k"], "a-2"),
         (["end"], "a-3"),
-        (["page down", "home"], "a-1"),
-        (["page down", "page up", "j"], "a-2"),
+        (["pagedown", "home"], "a-1"),
+        (["pagedown", "pageup", "j"], "a-2"),
     ],
 )
 def test_keys_move_the_selection_and_stop_at_the_ends(keys: list[str], selected: str) -> None:
