@@ -1,13 +1,13 @@
 """Read the lines of the standard input, and do other work while the next line is missing."""
 
+import io
 import os
 import select
 import sys
 from collections.abc import Callable, Iterator
+from typing import Any
 
 from balancer.system.text.text_files import read_lines
-
-_READ_BYTES = 64 * 1024
 
 
 def input_lines(while_idle: Callable[[], bool]) -> Iterator[tuple[int, str]]:
@@ -18,16 +18,22 @@ def input_lines(while_idle: Callable[[], bool]) -> Iterator[tuple[int, str]]:
 
     Raises ValueError if the rest of the input cannot be read as lines.
     """
-    chunks = _chunks(sys.stdin.fileno(), while_idle)
-    for number, line in enumerate(read_lines(chunks, sys.stdin.encoding), 1):
+    lines = read_lines(io.BufferedReader(_StandardInput(while_idle)), sys.stdin.encoding)
+    for number, line in enumerate(lines, 1):
         if line.strip():
             yield number, line
 
 
-def _chunks(descriptor: int, while_idle: Callable[[], bool]) -> Iterator[bytes]:
-    while True:
-        while not select.select([descriptor], [], [], 0)[0] and while_idle():
+class _StandardInput(io.RawIOBase):
+    """The bytes of the standard input. Calls ``while_idle`` before a read that would block."""
+
+    def __init__(self, while_idle: Callable[[], bool]) -> None:
+        self._while_idle = while_idle
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        while not select.select([sys.stdin], [], [], 0)[0] and self._while_idle():
             pass
-        if not (chunk := os.read(descriptor, _READ_BYTES)):
-            return
-        yield chunk
+        return os.readv(sys.stdin.fileno(), [buffer])

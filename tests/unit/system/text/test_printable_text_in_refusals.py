@@ -1,6 +1,6 @@
 """A refusal quotes little of its input, and an endless input is refused at once."""
 
-import itertools
+import io
 import os
 import resource
 import subprocess
@@ -120,16 +120,16 @@ def test_a_configuration_may_come_from_a_pipe() -> None:
 
 @pytest.mark.slow
 def test_a_line_without_an_end_is_refused_after_the_lines_before_it() -> None:
-    lines = read_lines(itertools.chain([b"one\ntwo\n"], itertools.repeat(b"x" * (1 << 20), 200)))
+    lines = read_lines(io.BufferedReader(io.BytesIO(b"one\ntwo\n".ljust(129 << 20, b"x"))))
     assert [next(lines), next(lines)] == ["one", "two"]
     with pytest.raises(ValueError, match="line 3 is longer than 128MiB"):
         next(lines)
 
 
-def test_the_limit_is_for_each_line() -> None:
-    chunks = itertools.repeat(b"x" * (1 << 20), 200)
-    ended = itertools.chain.from_iterable((chunk, b"\n") for chunk in chunks)
-    assert sum(1 for _ in read_lines(ended)) == 200
+def test_the_limit_is_for_each_line(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("balancer.system.text.text_files.LINE_CHARACTERS_MAX", 3)
+    file = io.BufferedReader(io.BytesIO(b"one\r\ntwo\nsix"))
+    assert list(read_lines(file)) == ["one", "two", "six"]
 
 
 def test_a_huge_certificate_file_is_refused(tmp_path: Path) -> None:
