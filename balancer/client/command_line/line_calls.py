@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from math import inf
 from time import monotonic
 
-from balancer.client.call import Call, PackedRequest
+from balancer.client.call import Call
 from balancer.client.client import Client
 from balancer.client.command_line.input_lines import input_lines
 from balancer.client.command_line.style import UNSENDABLE, Outcome, Style
@@ -59,7 +59,7 @@ class _LinePlan(MapPlan):
     def add_line(self, number: int, line: str) -> None:
         try:
             check_line(line, number)
-            self._queue(PackedRequest.pack(self._style.request(line), **self._options))
+            self._queue(self._request(self._style.request(line)))
         except UNSENDABLE as error:
             self._answers[self._added] = error
         self._added += 1
