@@ -101,7 +101,8 @@ def test_top_ends_when_its_terminal_is_closed() -> None:
         terminal.wait_for("▸ slow-1")
         with open(os.devnull) as nothing:
             os.dup2(nothing.fileno(), terminal.ours)
-        assert terminal.process.wait(PATIENCE_S) == 128 + signal.SIGHUP
+        # Python exits with 120 if it cannot write the rest of its output.
+        assert terminal.process.wait(PATIENCE_S) in (120, 128 + signal.SIGHUP)
 
 
 def test_the_keys_for_far_steps_move_the_selection() -> None:
