@@ -26,9 +26,10 @@ def read_lines(file: io.BufferedReader, encoding: str = "utf-8") -> Iterator[str
     if (detected := json.detect_encoding(start)) != "utf-8" or encoding == "ascii":
         encoding = detected
     errors = "strict" if encoding.startswith(("utf-16", "utf-32")) else "surrogateescape"
-    text = io.TextIOWrapper(file, encoding, errors)
-    number = 1
+    text = io.TextIOWrapper(file, encoding, errors, newline="")
+    number, line = 1, ""
     while True:
+        follows_return = line.endswith("\r")
         try:
             line = text.readline(LINE_CHARACTERS_MAX + 1)
         except UnicodeError as error:
@@ -36,10 +37,12 @@ def read_lines(file: io.BufferedReader, encoding: str = "utf-8") -> Iterator[str
                 f"the text begins as {encoding.upper()}, but is cut off or continues in another "
                 "encoding; save it as UTF-8"
             ) from error
-        if not line.endswith("\n"):
+        if not line.endswith(("\n", "\r")):
             break
+        if follows_return and line == "\r\n":
+            continue  # Windows line ends that were converted twice are one line end
         # If several files were joined with cat, any line may begin with a byte-order mark.
-        yield line[:-1].lstrip(_BYTE_ORDER_MARK)
+        yield line.rstrip("\r\n").lstrip(_BYTE_ORDER_MARK)
         number += 1
     if len(line) > LINE_CHARACTERS_MAX:
         raise ValueError(

@@ -18,7 +18,7 @@ from tests.support.waiting import PATIENCE_S
 LINES = ["# größe 😀 \u0a0d", "", "name = 'blue'", "[[pool]]", "handler = 'jobs:größe'"]
 
 
-@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r", "\r\r\n"])
 @pytest.mark.parametrize("mark", ["", "\ufeff"])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
 def test_every_encoding_and_line_end_gives_the_same_lines(tmp_path, encoding, mark, end):
