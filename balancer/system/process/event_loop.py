@@ -22,8 +22,8 @@ class Loop:
     in the main thread only, because Python handles signals there.
     """
 
-    def __init__(self, selector: selectors.BaseSelector | None = None) -> None:
-        self.selector = selector or selectors.DefaultSelector()
+    def __init__(self) -> None:
+        self.selector = selectors.DefaultSelector()
         self.children: dict[Process, Callable[[], None]] = {}
         """The watched processes that have not ended, each with its callback."""
         self._timers = TimerQueue()
