@@ -31,24 +31,24 @@ def read_lines(file: io.BufferedReader, encoding: str = "utf-8") -> Iterator[str
     while True:
         follows_return = line.endswith("\r")
         try:
-            line = text.readline(LINE_CHARACTERS_MAX + 1)
+            line = text.readline(LINE_CHARACTERS_MAX + len("\r\n"))
         except UnicodeError as error:
             raise ValueError(
                 f"the text begins as {encoding.upper()}, but is cut off or continues in another "
                 "encoding; save it as UTF-8"
             ) from error
-        if not line.endswith(("\n", "\r")):
+        if len(content := line.rstrip("\r\n")) > LINE_CHARACTERS_MAX:
+            raise ValueError(
+                f"line {number} is longer than {LINE_CHARACTERS_MAX >> 20}MiB; write one request "
+                "on each line, or send so large a request with balancer.Client"
+            )
+        if content == line:
             break
         if follows_return and line == "\r\n":
             continue  # Windows line ends that were converted twice are one line end
         # If several files were joined with cat, any line may begin with a byte-order mark.
-        yield line.rstrip("\r\n").lstrip(_BYTE_ORDER_MARK)
+        yield content.lstrip(_BYTE_ORDER_MARK)
         number += 1
-    if len(line) > LINE_CHARACTERS_MAX:
-        raise ValueError(
-            f"line {number} is longer than {LINE_CHARACTERS_MAX >> 20}MiB; write one request on "
-            "each line, or send so large a request with balancer.Client"
-        )
     if last := line.lstrip(_BYTE_ORDER_MARK).removesuffix(_DOS_END_OF_FILE):
         yield last
 
