@@ -33,7 +33,7 @@ GROWTH_MIB_MAX = 8
 """For each process. Allocators keep some freed memory."""
 LOG_LINES_PER_MINUTE_MAX = 40
 PATIENT = ("--deadline", f"{2 * PATIENCE_S:g}", "--try-timeout", f"{PATIENCE_S:g}")
-MODULE = re.compile(r"workers|balancer\.\w+")
+MODULE = re.compile(r"workers|balancer\.[\w.]+")
 
 
 @contextmanager
