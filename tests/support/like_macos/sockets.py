@@ -1,6 +1,7 @@
 """Sockets as on macOS. Each rule names its place in XNU.
 
 - A Unix socket holds 8 KiB (uipc_usrreq.c), and SO_SNDBUF is not doubled (sbreserve).
+- An accepted socket has the buffer size of its listener (sonewconn_internal).
 - A send ignores MSG_DONTWAIT (sosendcheck).
 - No option can be set once both directions are closed (sosetoptlock).
 - A socket has no TIOCOUTQ, but the option SO_NWRITE, which is 0 for a Unix socket (uipc_send).
@@ -39,7 +40,8 @@ class Socket(LinuxSocket):
     def _accept(self):
         descriptor, address = super()._accept()
         if self.family == AF_UNIX:
-            _set_buffer(accepted := LinuxSocket(fileno=descriptor), UNIX_BUFFER_BYTES)
+            size_bytes = self.getsockopt(SOL_SOCKET, SO_SNDBUF)
+            _set_buffer(accepted := LinuxSocket(fileno=descriptor), size_bytes)
             accepted.detach()
         return descriptor, address
 
