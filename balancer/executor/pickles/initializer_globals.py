@@ -14,7 +14,13 @@ from functools import lru_cache, partial
 from types import CodeType, FunctionType, MethodType, ModuleType, NoneType
 from typing import Any
 
-from balancer.executor.pickles.pickling import DEFINITIONS, MAIN_NAMES, CachedFunction, digest
+from balancer.executor.pickles.pickling import (
+    DEFINITIONS,
+    MAIN_NAMES,
+    CachedFunction,
+    digest,
+    resolve_lazy_imports,
+)
 
 Owner = str | type
 Key = tuple[Owner, str]
@@ -106,6 +112,10 @@ class InitializerGlobals:
                 self._follow(cell.cell_contents)
         if is_own(module := module_of(function)):
             self.homes.setdefault(module, home := function.__globals__)
+            # Otherwise the first use of a lazy import would look like an assignment.
+            used = {name: home[name] for name in globals_in(function.__code__) if name in home}
+            with suppress(ImportError):  # the function may never use it
+                resolve_lazy_imports(function, used)
             for step in _steps_on_globals(function.__code__):
                 if step.opname == "STORE_GLOBAL":
                     self._stored_by_code.add((module, step.argval))

@@ -7,6 +7,7 @@ Dask with ``Executor(on=…)``.
 
 import pickle
 import sys
+import types
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache, partial, reduce
@@ -156,6 +157,13 @@ def has_cloudpickle() -> bool:
 def equals_only_itself(value: Any) -> bool:
     kind: Any = type(value)
     return bool(kind.__eq__ == object.__eq__)
+
+
+def resolve_lazy_imports(function: types.FunctionType, used_globals: dict[str, Any]) -> None:
+    """Import what a function would import at its first call. A lazy import cannot be pickled."""
+    for name, value in [*used_globals.items()]:
+        if type(value) is getattr(types, "LazyImportType", None):
+            function.__globals__[name] = used_globals[name] = value.resolve()
 
 
 def has_name(definition: Any) -> bool:

@@ -5,7 +5,6 @@ default.
 """
 
 import sys
-import types
 from functools import lru_cache, partial
 from operator import call
 from types import FunctionType, SimpleNamespace
@@ -79,7 +78,7 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
             return reduced
         if not isinstance(value, FunctionType):
             return self._reduce_class(value, reduced)
-        _resolve_lazy_imports(value, reduced[2][1]["__globals__"])
+        pickling.resolve_lazy_imports(value, reduced[2][1]["__globals__"])
         return self._reduce_function(value, reduced)
 
     def _reduce_alias(self, alias: Any) -> Any:
@@ -121,10 +120,3 @@ def _without_annotations(function: FunctionType) -> FunctionType:
     for name in ("name", "qualname", "module", "doc", "defaults", "kwdefaults", "dict"):
         setattr(copy, f"__{name}__", getattr(function, f"__{name}__"))
     return copy
-
-
-def _resolve_lazy_imports(function: FunctionType, used_globals: dict[str, Any]) -> None:
-    """Import what a function would import at its first call. A lazy import cannot be pickled."""
-    for name, value in [*used_globals.items()]:
-        if type(value) is getattr(types, "LazyImportType", None):
-            function.__globals__[name] = used_globals[name] = value.resolve()
