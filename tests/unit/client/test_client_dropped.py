@@ -22,6 +22,11 @@ def has_given_back(before: int) -> bool:
     return descriptors() <= before
 
 
+def has_client_of(address: str) -> bool:
+    """A thread may still hold one, whose warning would then fail a later test."""
+    return any(type(one) is Client and address in repr(one) for one in gc.get_objects())
+
+
 def use(address: str) -> Client:
     client = Client(address)
     assert client.call(1) == 1
@@ -113,7 +118,7 @@ def test_a_dropped_client_gives_its_descriptors_back(way: Callable[[str], None])
         before = descriptors()
         for _ in range(COUNT):
             way(up.address)
-        wait_until(lambda: has_given_back(before))
+        wait_until(lambda: has_given_back(before) and not has_client_of(up.address))
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
