@@ -82,6 +82,7 @@ def run_map(argv: Sequence[str]) -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         _run(executor, function, inputs, flags.journal, report)
+        return report.finish()
     except KeyboardInterrupt:
         with suppress(BrokenPipeError):  # Ctrl-C also ends the next command of a pipeline.
             report.finish()
@@ -96,7 +97,9 @@ def run_map(argv: Sequence[str]) -> int:
     except (BrokenExecutor, OSError) as error:
         is_refused = isinstance(error, JournalError) and not report.ended
         return fail(str(error).partition("\n")[0], BAD_CONFIGURATION if is_refused else FAILED)
-    return report.finish()
+    finally:
+        with suppress(OSError):  # it tries once more to write a line that has failed
+            output.close()
 
 
 def _run(
