@@ -129,7 +129,8 @@ def test_a_worker_that_dies_ends_the_stream_with_the_number_of_chunks(cluster: C
     assert got in ([0], [0, 1], [0, 1, 2])  # the worker dies with the chunks that it has not sent
     assert type(error) is Unavailable
     assert f"The stream ended after {len(got)} chunk" in str(error)
-    assert [one.why for one in error.tries] == ["died"]
+    # If it dies while no chunk is asked for, no attempt has failed.
+    assert error.reason == "stream_over" or [one.why for one in error.tries] == ["died"]
 
 
 def test_before_the_first_chunk_another_worker_takes_over(tmp_path: Path, cluster: Cluster) -> None:

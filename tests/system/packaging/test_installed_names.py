@@ -227,7 +227,8 @@ def test_the_projects_own_balancer_is_explained(python: Path, tmp_path: Path, fo
 # --- a running cluster ----------------------------------------------------------------------------
 
 CALL = """
-import sys
+import logging, sys
+logging.disable()  # a slow start of the cluster would give a warning
 from balancer import Client
 from balancer.errors import Unavailable
 with Client(sys.argv[1], timeout=300) as client:
