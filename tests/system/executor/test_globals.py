@@ -259,7 +259,7 @@ def test_each_worker_draws_its_own_numbers_from_a_modules_generator(tmp_path, mo
 @pytest.mark.parametrize("kind", ["random.Random", "numpy.random.RandomState"])
 def test_a_draw_from_a_copy_of_the_programs_generator_is_refused_unless_seeded(tmp_path, kind):
     top = f"""
-        import {kind.rpartition(".")[0]}
+        import copy, {kind.rpartition(".")[0]}
         chance = {kind}(1)
         draw, first = chance.random, {kind}(7).random()
         def draw_seeded():
@@ -271,8 +271,11 @@ def test_a_draw_from_a_copy_of_the_programs_generator_is_refused_unless_seeded(t
         run(lambda: draw())
         run(lambda: first < 1 or chance.random())
         run(draw_seeded)
+        run(lambda: repr(chance))
+        run(lambda: copy.deepcopy(chance).random())
     """
-    lines = [SAME_NUMBERS.format("chance"), SAME_NUMBERS.format("draw"), "True", "True"]
+    refusal = SAME_NUMBERS.format("chance")
+    lines = [refusal, SAME_NUMBERS.format("draw"), "True", "True", f"<{refusal}>", refusal]
     assert results_and_warnings(tmp_path, top, body, has_guard=False) == (lines, [])
 
 

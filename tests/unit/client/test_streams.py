@@ -7,6 +7,9 @@ import pytest
 from balancer import Unavailable
 from balancer.client.call import PackedRequest
 from balancer.client.streams import CHUNK, END, ClientStreamSteps, chunks_of
+from balancer.errors import ClusterError
+from balancer.protocol.values.payloads import pack_value
+from balancer.protocol.wire.bundles import Bundle
 from balancer.protocol.wire.reply import Reply
 
 
@@ -45,3 +48,12 @@ def test_an_error_says_how_many_chunks_have_come():
     chunks, _ = stream_of(Reply(CHUNK, body="a"), Reply(503, error="Lost.", reason="stream_over"))
     with pytest.raises(Unavailable, match=r"ended after 1 chunk\. Lost"):
         list(chunks)
+
+
+def test_a_chunk_that_cannot_be_read_is_an_error_after_the_chunks_before_it():
+    bundle = Bundle([pack_value("a"), b"\xc1", pack_value("c")])
+    chunks, asked = stream_of(Reply(CHUNK, body=bundle, worker="w1"))
+    assert next(chunks) == "a"
+    with pytest.raises(ClusterError, match="w1"):
+        next(chunks)
+    assert asked == ["stream", "close"]

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import selectors
 import socket
 import stat
 import sys
@@ -11,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from balancer.protocol.net.listener import CannotBind, Listener
+from balancer.protocol.net.listener import Acceptor, CannotBind, Listener
 from tests.support.dialing import dial
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -185,3 +186,28 @@ def test_an_accepted_unix_socket_takes_a_large_answer_at_once(tmp_path) -> None:
         accept(listener) as accepted,
     ):
         assert accepted.send(bytes(100_000)) == 100_000
+
+
+def test_an_acceptor_binds_again_after_the_file_of_its_socket_was_removed(tmp_path) -> None:
+    checks, accepted = [], []
+    with (
+        closing(Listener(f"ipc://{tmp_path}/socket")) as listener,
+        selectors.DefaultSelector() as selector,
+    ):
+        Acceptor(
+            listener,
+            selector,
+            lambda _, check: checks.append(check),
+            room=lambda: 1,
+            on_full=pytest.fail,
+            on_accepted=accepted.append,
+        )
+        (tmp_path / "socket").unlink()
+        checks.pop()()
+        with dial(listener.address) as client:
+            [(key, _)] = selector.select(PATIENCE_S)
+            key.data()
+            accepted.pop().close()
+            assert client.recv(1) == b""
+    checks.pop()()
+    assert not checks  # the listener is closed

@@ -88,8 +88,12 @@ def test_a_payload_of_another_shape_is_refused(payload, text):
 
 
 ENDLESS = ["range", None, 0, 10**12, 1]
+SHORT_RANGE = ["range", None, 0, 1000, 1]
 LONG_LABEL = ["labels", None, ["objects", "object", ["x" * 100_000]], None]
 REPEATED = ["categories", "category", ["numbers", "int8", "|i1", bytes(100_000)], LONG_LABEL, False]
+LONG_ARRAY = tagged("numpy.array", "|b1", [10_000], bytes(10_000))
+ARRAY_LABEL = ["labels", None, ["objects", "object", [LONG_ARRAY]], None]
+REPEATED_ARRAY = [*REPEATED[:2], ["numbers", "int8", "|i1", bytes(1000)], ARRAY_LABEL, False]
 
 
 @pytest.mark.parametrize(
@@ -100,8 +104,9 @@ REPEATED = ["categories", "category", ["numbers", "int8", "|i1", bytes(100_000)]
         pack_value(numpy.zeros(600_000, "u1")),
         written_by_hand(tagged("pandas.Index", ENDLESS)),
         written_by_hand(tagged("pandas.Series", None, REPEATED, ENDLESS)),
+        written_by_hand(tagged("pandas.Series", None, REPEATED_ARRAY, SHORT_RANGE)),
     ],
-    ids=["empty rows", "short rows", "numbers", "range", "labels"],
+    ids=["empty rows", "short rows", "numbers", "range", "labels", "arrays as labels"],
 )
 def test_the_plain_form_cannot_grow_beyond_its_limit(payload):
     tracemalloc.start()
