@@ -27,9 +27,9 @@ pytestmark = pytest.mark.exhaustive
 RELEASE = "d2c1b9b3"
 PLAIN_FORMS = """
 import pickle, sys
-from balancer.protocol.values.payloads import pack_value
-from balancer.protocol.values.plain_tables import read_plain
-from balancer.protocol.wire.payloads.typed_payload import split
+from balancer.values.payloads import pack_value
+from balancer.values.plain_tables import read_plain
+from balancer.wire.payloads.typed_payload import split
 
 def plain(value):
     types, packed = split(pack_value(value))

@@ -14,7 +14,6 @@ from zoneinfo import ZoneInfo
 
 import numpy
 
-import balancer.protocol.values.reader  # noqa: F401 (imported now, so that it is instrumented)
 from balancer import register_type
 
 register_type(Fraction, Fraction.as_integer_ratio, lambda pair: Fraction(*pair))
