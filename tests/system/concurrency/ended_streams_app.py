@@ -64,8 +64,13 @@ async def respond(request):
     await request.body()
     listener = asyncio.create_task(listen(name, request.receive))
     note(name, "begun")
-    await pass_gate()
-    listener.cancel()
+    try:
+        await pass_gate()
+    except asyncio.CancelledError:
+        note(name, "CancelledError")
+        raise
+    finally:
+        listener.cancel()
     note(name, "finished")
     return PlainTextResponse("last")
 

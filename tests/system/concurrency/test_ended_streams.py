@@ -115,8 +115,8 @@ def site_with_requests(folder, cause, has_lanes):
         (kill_balancer, "lanes", CANCELLED, DISCONNECTED),
         (kill_balancer, "plain", CANCELLED, DISCONNECTED),
         (lose_balancer, "lanes", CANCELLED, DISCONNECTED),
-        # One deadline has passed, so it has a 504.
-        pytest.param(restart, "lanes", CANCELLED, DISCONNECTED, marks=pytest.mark.short_limit),
+        # The request without a response runs out of time, and is cancelled for that.
+        pytest.param(restart, "lanes", CANCELLED, CANCELLED, marks=pytest.mark.short_limit),
         (restart, "plain", RUNS_ON, RUNS_ON),
         pytest.param(replace_worker, "lanes", CANCELLED, RUNS_ON, marks=pytest.mark.short_limit),
         (replace_worker, "plain", RUNS_ON, RUNS_ON),
@@ -132,7 +132,8 @@ def test_the_end_reaches_the_application(tmp_path, cause, mode, of_streams, of_u
         site.expect(unanswered, of_unanswered)
 
         site.open_gate()
-        site.expect(unanswered, [*of_unanswered, "finished"])
+        if of_unanswered is not CANCELLED:
+            site.expect(unanswered, [*of_unanswered, "finished"])
         if of_unanswered is RUNS_ON:
             assert site.connections[unanswered].getresponse().read() == b"last"
         for response in site.responses.values():
