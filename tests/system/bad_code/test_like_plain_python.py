@@ -11,7 +11,7 @@ from tests.system.bad_code.kinds_of_workers import IN_CLUSTER, OF_APP, OF_EXECUT
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="the table names the signals of Linux"),
-    pytest.mark.newest_python,
+    pytest.mark.oldest_python,
 ]
 
 MODULE = "tests.system.bad_code.surroundings"

@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/shm"),
-    pytest.mark.newest_python,
+    pytest.mark.oldest_python,
 ]
 
 BLOCKS = Path("/dev/shm")

@@ -9,7 +9,7 @@ import pytest
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ import pytest
 from balancer import Executor
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ import pytest
 from balancer import Executor, WorkerDied
 from tests.system.executor import crashing_calls as calls
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 
 def functions_in_error(crash, threads=3, depth=0):

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 PROGRAM = Path(__file__).with_name("interrupted_start.py")
 STARTS = [

@@ -6,7 +6,7 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = [pytest.mark.newest_python, pytest.mark.oldest_dependencies]
+pytestmark = [pytest.mark.oldest_python, pytest.mark.oldest_dependencies]
 
 TOP = """
 import functools, logging, multiprocessing, os, sys

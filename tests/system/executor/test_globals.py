@@ -8,7 +8,7 @@ import pytest
 from balancer.executor.pickles.worker_globals import BOTH, HELD, SAME_NUMBERS
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 START = """
 def run(function, *args):

@@ -22,7 +22,7 @@ from tests.support.handlers import calls
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = [pytest.mark.newest_python, pytest.mark.oldest_dependencies]
+pytestmark = [pytest.mark.oldest_python, pytest.mark.oldest_dependencies]
 
 SCRIPT = """
 from joblib import Parallel, delayed, parallel_config

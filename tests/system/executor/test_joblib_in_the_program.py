@@ -9,7 +9,7 @@ import pytest
 from tests.support.processes import python_path
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = [pytest.mark.newest_python, pytest.mark.oldest_dependencies]
+pytestmark = [pytest.mark.oldest_python, pytest.mark.oldest_dependencies]
 
 SCRIPT = """
 import multiprocessing, os, _multiprocessing

@@ -19,7 +19,7 @@ from tests.system.executor.containment_calls import start_program
 from tests.system.executor.scripts import output_of
 
 pytestmark = [
-    pytest.mark.newest_python,
+    pytest.mark.oldest_python,
     pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning"),
 ]
 needs_marks = pytest.mark.skipif(sys.platform != "linux", reason="marks need Linux")

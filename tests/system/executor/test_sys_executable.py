@@ -6,7 +6,7 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 PROGRAM = """
 import sys

@@ -11,7 +11,7 @@ from tqdm.contrib.concurrent import process_map
 from balancer import Executor
 from tests.support.handlers import calls
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 
 def test_tqdm_shows_progress(monkeypatch: pytest.MonkeyPatch) -> None:

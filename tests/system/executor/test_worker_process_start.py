@@ -12,7 +12,7 @@ from balancer import Executor
 from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 
 def test_an_initializer_that_fails_says_why() -> None:

@@ -14,7 +14,7 @@ from balancer.worker.lanes.thread_jobs import ThreadJobs
 from balancer.worker.lanes.threads import LaneThread
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 IDLE = """
 from balancer.worker.lifetime.background_work import background_work

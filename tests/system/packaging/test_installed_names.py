@@ -15,7 +15,7 @@ import zmq
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 HANDLER = """
 from balancer import Decline, current

@@ -10,7 +10,7 @@ from tests.system.preload.running import check, preloaded, write_handler
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="needs Linux"),
-    pytest.mark.newest_python,
+    pytest.mark.oldest_python,
 ]
 
 THREAD, NATIVE_THREAD = "has started the thread", "a native thread pool runs"

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from tests.system.executor.generated import programs
 from tests.system.executor.generated.programs import numbered, steps
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 NAMES = ["pair", "path", "row", "deep", "table", "box", "Base.row"]
 OF_INITIALIZER = ["long"]

@@ -8,7 +8,7 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.newest_python
+pytestmark = pytest.mark.oldest_python
 
 REFUSAL = "RuntimeError: (both )?the Executor's initializer .* changed the global '"
 
