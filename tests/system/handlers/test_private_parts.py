@@ -86,3 +86,4 @@ def test_a_thread_that_is_started_in_a_lane_is_no_daemon():
     lane.jobs.put(lambda: is_daemon.set_result(threading.Thread().daemon))
     lane.start()
     assert is_daemon.result(PATIENCE_S) is False
+    assert lane.daemon  # gevent would otherwise wait for it at the exit
