@@ -42,6 +42,8 @@ def hide(package_folders: list[str]) -> None:
         hidden = dict.fromkeys(_matching(module, patterns.split()))
         replaced = {"getrusage": _in_bytes(module.getrusage)} if module_name == "resource" else {}
         _replace(module, hidden | replaced, libraries)
+    if hasattr(os, "process_cpu_count"):  # on Linux, it uses the hidden sched_getaffinity
+        os.process_cpu_count = os.cpu_count
     _replace(sys, {"platform": "darwin"}, libraries)
     sys.addaudithook(_refuse_linux)
     for name in ("stat", "lstat", "readlink"):  # they raise no audit event
