@@ -25,6 +25,8 @@ from tests.support.waiting import PATIENCE_S
 
 REQUEST = b"\xc0"
 STAY_S = 2.0
+IPC_DESCRIPTORS_MIN = 2200
+"""With fewer, libzmq may abort at an ``ipc://`` address: see "Limits of libzmq" in the manual."""
 
 
 def flood(address, clients, requests, rounds):
@@ -46,8 +48,11 @@ def flood(address, clients, requests, rounds):
         context.destroy(0)
 
 
-def run(address, clients, descriptors, requests, rounds):
+def run(address, descriptors, requests, rounds):
     """Print the figures, and return the problems."""
+    if address.startswith("ipc://"):
+        descriptors = max(descriptors, IPC_DESCRIPTORS_MIN)
+    clients = 2 * descriptors
     limited = ("sh", "-c", f'ulimit -n {descriptors}; exec "$@"', "sh")
     options = "workers.demo:echo", "-w", "2", *LONG_TIMEOUTS
     with (
@@ -77,7 +82,6 @@ def run(address, clients, descriptors, requests, rounds):
 
 def main():
     parser = argparse.ArgumentParser("python -m tests.faults.crowd", description=__doc__)
-    parser.add_argument("--clients", type=int, default=2000)
     parser.add_argument("--descriptors", type=int, default=1024, help="the cluster's limit")
     parser.add_argument("--requests", type=int, default=500, help="of each client in a round")
     parser.add_argument("--rounds", type=int, default=5)
