@@ -40,9 +40,13 @@ def lost_to_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
         kind = dice.choice((Kind.GOOD, Kind.HANG))
         calls.append(Call(5 + dice.uniform(0, spread_s), dice.uniform(11, 28), kind, 120))
     plain = FaultyTraffic(replace(setup, workers=places, lanes=1), calls, core).calls[:harmless]
-    shared = FaultyTraffic(setup, calls, core).calls[:harmless]
-    pairs = zip(plain, shared, strict=True)
-    return [one for alone, one in pairs if alone.status == 200 and one.status != 200]
+    shared = FaultyTraffic(setup, calls, core).calls
+    pairs = zip(plain, shared[:harmless], strict=True)
+    lost = [one for alone, one in pairs if alone.status == 200 and one.status != 200]
+    # After its own hang, the unlucky call is a suspect. It then shares the room for suspects with
+    # the calls that still hang, and may miss its deadline.
+    hangs_end_at = max([one.ended_at for one in shared if one.kind is Kind.HANG], default=0)
+    return [one for one in lost if one.kind is not Kind.UNLUCKY or one.ended_at > hangs_end_at]
 
 
 def lost_to_search(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
@@ -82,7 +86,9 @@ def lost_to_stuck_process(seed: int, core: type[Dispatcher] = Dispatcher) -> lis
     # An attempt counts only if it began after the last answer, which is that of the leaking call.
     failed = [one for one in played if one.status != 200 and one.sent_at > 5 + job_s]
     run_s = max(timeout_s, 1.2 * setup.try_timeout_s) + setup.start_s
-    return [one for one in failed[3:] if one.sent_at > failed[2].sent_at + run_s]
+    # The third request may have waited for a lane before it began to hang.
+    hung_from = sorted(at for one in failed for at in one.began_at)
+    return [one for one in failed if hung_from[2:] and one.sent_at > hung_from[2] + run_s]
 
 
 def lost_to_failing_worker(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Job]:

@@ -56,12 +56,12 @@ def calls_delayed_by_items(seed: int, core: type[Dispatcher] = Dispatcher) -> li
     """
     dice = Random(f"calls beside a batch {seed}")
     setup, items = _random_batch(dice)
+    if sum(one.takes_s for one in items) / setup.workers > 250:
+        items = items[: 8 * setup.workers]  # these end within the longest timeout
     lasts_s = sum(one.takes_s for one in items) / setup.workers
     client = dice.choice(("client", "other client"))
     call = Call(dice.uniform(0, lasts_s), 0.01, timeout_s=300, client=client)
     plain = [replace(one, is_item=False, timeout_s=300) for one in items]
-    if lasts_s > 250:
-        items, plain = items[:25], plain[:25]
     before = FaultyTraffic(setup, [*plain, call], core).calls[-1]
     after = FaultyTraffic(setup, [*items, call], core).calls[-1]
     # Each worker may begin one more item before the call has its turn.
