@@ -49,6 +49,17 @@ def lost_to_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
     return [one for one in lost if one.kind is not Kind.UNLUCKY or one.ended_at > hangs_end_at]
 
 
+def lost_to_one_hang(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
+    """Check that one request that hangs in each worker costs no other request, although a worker's
+    start takes longer than their timeout. One worker is enough for their load."""
+    dice = Random(f"one hang {seed}")
+    setup = Setup(dice.randint(2, 4), start_s=dice.uniform(6, 20), has_default_limit=False)
+    calls = [Call(at, 0.05, timeout_s=5) for at in arrivals(dice, 2, 0, 90)]
+    bad = Call(5, 0, Kind.HANG, 120)
+    played = FaultyTraffic(setup, [*calls, bad], core).calls[:-1]
+    return [one for one in played if one.status != 200]
+
+
 def lost_to_search(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
     """Check that the search for a bad request costs no request that never shared a process with it,
     if the pool has room."""
@@ -138,6 +149,7 @@ def lost_to_kills(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
 
 CHECKS = (
     lost_to_lanes,
+    lost_to_one_hang,
     lost_to_search,
     lost_to_stuck_process,
     lost_to_failing_worker,

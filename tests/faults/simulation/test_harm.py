@@ -35,7 +35,6 @@ HARMFUL_RANGES = [
 FIRST_SEEDS = {
     "sheds without being behind": 30,
     "grows one by one": 18,
-    "suspects take all lanes": 105,
     "the search never gives way": 111,
 }
 """The first seed to play, for the mutants that few seeds show."""
@@ -74,10 +73,13 @@ def test_a_harmful_range_is_found(mutant):
 
 HARMFUL_LIMITS = {
     Mutant(
-        "suspects take all lanes",
+        "a suspect takes all workers",
         "requests/containment.py",
         "return not at_risk or SHARE * at_risk < size",
         "return True",
+    ): fault_harm.lost_to_one_hang,
+    Mutant(
+        "the last lane is never used", "pools/lanes.py", "< self.limit and", "< self.limit - 1 and"
     ): fault_harm.lost_to_lanes,
     Mutant(
         "the search never gives way", "scheduling/own_process.py", "in halves]", "in halves[:0]]"
