@@ -5,6 +5,7 @@ import os
 import re
 import signal
 import socket
+import termios
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,7 @@ from balancer.system.text.run_and_install_commands import TO_TYPE
 from tests.support.cluster import command_here
 from tests.support.fakes.answered_requests import answer
 from tests.support.fakes.fake_cluster import FakeCluster, event, worker
-from tests.support.processes import python_path
+from tests.support.processes import is_stopped, python_path
 from tests.support.top.terminals import DOWN, UP, top
 from tests.support.waiting import PATIENCE_S
 
@@ -64,6 +65,23 @@ def test_a_kill_is_confirmed_then_sent_and_its_answer_shown() -> None:
         terminal.press("y")
         terminal.wait_for("slow-2 is killed")
         assert cluster.orders() == [{"op": "kill", "worker": "slow-2", "by": "top"}]
+
+
+@pytest.mark.parametrize(
+    "key",
+    ["\x1bx", "\x1b[d", "\x1bOq", "\x1b[57399u"],
+    ids=["Alt-x", "Shift-Left in rxvt", "1 on the keypad", "0 on the keypad in kitty"],
+)
+def test_the_letter_in_an_unknown_escape_sequence_is_no_command(key: str) -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("x")
+        terminal.wait_for("kill slow-1?")
+        terminal.press(key)
+        terminal.wait_for("cancelled")
+        terminal.press("j")
+        terminal.wait_for("▸ slow-2")
+        assert cluster.orders() == []
 
 
 def test_top_follows_the_size_of_its_window() -> None:
@@ -151,6 +169,21 @@ def test_ctrl_z_suspends_top_and_fg_continues_it(then: str) -> None:
         assert terminal.is_as_found()
 
 
+def test_top_takes_the_terminal_back_after_sigstop_and_sigcont() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1", "q quit")
+        terminal.process.send_signal(signal.SIGSTOP)
+        terminal.wait_until(lambda _: is_stopped(terminal.process.pid))
+        # Do what an interactive shell does when its job is stopped.
+        termios.tcsetattr(terminal.theirs, termios.TCSANOW, terminal.found)
+        os.write(terminal.theirs, b"\x1b[2J\x1b[H[1]+ Stopped")
+        terminal.process.send_signal(signal.SIGCONT)
+        terminal.wait_until(lambda seen: "q quit" in seen and "Stopped" not in seen)
+        terminal.press("q")
+        assert terminal.wait_for_end() == 0
+        assert terminal.is_as_found()
+
+
 @pytest.mark.job_control
 def test_kill_ends_a_suspended_top() -> None:
     # An interactive shell continues the job by itself after such a ``kill``.
@@ -182,7 +215,7 @@ def test_ctrl_z_does_not_suspend_top_without_job_control() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")
         terminal.press("\x1a")
-        terminal.wait_until(lambda _: terminal.output.count(b"\x1b[?1049h") == 2)
+        terminal.wait_until(lambda _: terminal.output.count(b"\x1b[?1049h") >= 2)
         terminal.press("j")
         terminal.wait_for("▸ slow-2")
 
