@@ -10,8 +10,9 @@ LINE_CHARACTERS_MAX = 128 << 20
 
 
 def read_lines(file: io.BufferedReader, encoding: str = "utf-8") -> Iterator[str]:
-    """Decode a file, and yield each line without its line end as soon as it is complete. Bytes
-    that are not UTF-8 raise no error here, so the caller must pass each line to ``check_line``.
+    """Decode a file, and yield each line without its line end as soon as it is complete. After
+    a CR, that takes one more character, which may be an LF. Bytes that are not UTF-8 raise no error
+    here, so the caller must pass each line to ``check_line``.
 
     ``encoding`` applies unless the first bytes show another encoding. Raise ValueError if UTF-16 or
     UTF-32 text is damaged. Also raise it if a line is too long, because an endless input without a
