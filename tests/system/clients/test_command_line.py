@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -95,8 +96,11 @@ class Terminal:
 
     def leave(self, keys: str) -> int:
         """Type the keys and return the exit status."""
-        # A signal that comes just before Python begins to read a line is not noticed.
-        wait_until(lambda: is_sleeping(self.process.pid), what="its sleep")
+        # Python's readline notices a signal only if it interrupts the main thread's wait. It misses
+        # one that comes earlier, or that a thread takes which is just starting.
+        pid = self.process.pid
+        threads = [int(path.name) for path in Path(f"/proc/{pid}/task").glob("*")] or [pid]
+        wait_until(lambda: all(map(is_sleeping, threads)), what="the sleep of all threads")
         self.type(keys)
         return self.process.wait(PATIENCE_S)
 
