@@ -33,6 +33,8 @@ def test_once_is_not_sent_on_a_connection_that_ended_behind_an_unread_reply():
         first.wait_for(2)
         first.release()
         first.stop(flush=True)
+        monitor = connection_of(client)._dealer._monitor
+        wait_until(monitor.has_news, what="libzmq's report of the disconnect")
         with balancing(port=first.port):
             assert client.call("pay", once=True) == "pay"
 
