@@ -112,7 +112,9 @@ def test_who_reads_the_text(options, caller_reads, page_shows, monkeypatch, tmp_
         answer = api.post("/raises", 0)
         assert (SECRET in answer.text) == caller_reads
         request = answer.headers["x-request-id"]
-        wait_until(lambda: request in page.get("/worker/Leaky-1.json").text, what="the error")
+        # The id alone is on the page earlier, as that of the running request.
+        error = SECRET if page_shows else f"request {request}: see the log"
+        wait_until(lambda: error in page.get("/worker/Leaky-1.json").text, what="the error")
         assert (SECRET in page.get("/worker/Leaky-1.json").text) == page_shows
 
 
