@@ -98,11 +98,14 @@ class Terminal:
         """Type the keys and return the exit status."""
         # Python's readline notices a signal only if it interrupts the main thread's wait. It misses
         # one that comes earlier, or that a thread takes which is just starting.
-        pid = self.process.pid
-        threads = [int(path.name) for path in Path(f"/proc/{pid}/task").glob("*")] or [pid]
-        wait_until(lambda: all(map(is_sleeping, threads)), what="the sleep of all threads")
+        wait_until(lambda: all(map(is_sleeping, self._thread_ids())), what="all threads' sleep")
         self.type(keys)
         return self.process.wait(PATIENCE_S)
+
+    def _thread_ids(self) -> list[int]:
+        """Return the ids of the process's threads; without /proc, only the process's own id."""
+        pid = self.process.pid
+        return [int(path.name) for path in Path(f"/proc/{pid}/task").glob("*")] or [pid]
 
 
 @contextlib.contextmanager
