@@ -268,7 +268,7 @@ class Router:
     def close(self) -> None:
         """Stop listening, and close the socket. Wait at most LINGER_S for unsent replies."""
         self._connections.close()
-        self._socket.close(int(LINGER_S * 1000))
+        self._socket.close()
         if self._listener is not None:
             self._listener.close()
         self.context.term()
@@ -277,6 +277,9 @@ class Router:
 def _open_socket(context: zmq.SyncContext, max_body_bytes: int) -> zmq.Socket[bytes]:
     router = context.socket(zmq.ROUTER)
     router.router_mandatory = router.router_handover = True
+    # ``bind`` copies this value for its connections. If only ``close`` set it, a client that leaves
+    # at that moment with unsent replies could make libzmq wait for ever.
+    router.linger = int(LINGER_S * 1000)
     # libzmq's limit for replies would count messages. ``ConnectedClient`` counts their bytes.
     router.sndhwm = 0
     router.rcvhwm = UNREAD_REQUESTS_MAX

@@ -2,6 +2,7 @@
 
 import os
 import socket
+import threading
 from contextlib import closing
 
 import msgpack
@@ -10,7 +11,7 @@ import pytest
 from balancer.protocol.net.listener import PATH_CHECK_INTERVAL_S
 from balancer.router.clients import router
 from balancer.router.core.events import ClientGone, RequestArrived, RequestCancelled
-from tests.support.fakes.zmtp_dealer import GREETING, READY, greet
+from tests.support.fakes.zmtp_dealer import GREETING, READY, encode_message, greet
 from tests.support.processes import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.router.clients.frontend_loop import Loop, body_from
@@ -100,6 +101,26 @@ def test_clients_are_served_after_the_file_of_the_socket_was_removed(loop, conne
     for client in (connect(), early):
         loop.answer(ask(loop, client), "served")
         assert body_from(client) == "served"
+
+
+@pytest.mark.slow
+def test_closing_ends_although_clients_leave_just_then_with_unsent_replies(tmp_path):
+    """This is a race between libzmq's threads, so it takes many rounds."""
+    for _ in range(30):
+        loop = Loop()
+        loop.frontend.bind(f"ipc://{tmp_path}/clients")
+        clients = [raw_client(loop) for _ in range(20)]
+        for raw in clients:
+            greet(raw)
+            raw.sendall(encode_message(REQUEST) * 2)
+        for request in loop.read(2 * len(clients)):
+            loop.answer(request, bytes(300_000))  # more than the kernel takes
+        closer = threading.Thread(target=loop.close, daemon=True)
+        closer.start()
+        for raw in clients:
+            raw.close()
+        closer.join(PATIENCE_S)
+        assert not closer.is_alive()
 
 
 # --- names ----------------------------------------------------------------------------------------
