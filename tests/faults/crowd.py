@@ -26,7 +26,8 @@ from tests.support.waiting import PATIENCE_S
 REQUEST = b"\xc0"
 STAY_S = 2.0
 IPC_DESCRIPTORS_MIN = 2200
-"""With fewer, libzmq may abort at an ``ipc://`` address: see "Limits of libzmq" in the manual."""
+"""With 1,024, libzmq aborts at an ``ipc://`` address. On a slow machine it may do so with this
+many, too, and then this run fails: see "Limits of libzmq" in the manual."""
 
 
 def flood(address, clients, requests, rounds):
