@@ -17,38 +17,35 @@ requests to the cluster's *balancer*, which passes each request to a worker.
 - ``Journal`` reads the file in which a ``map`` has kept its results, or raises ``JournalError``.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from balancer.client import AsyncClient, Client
-    from balancer.client.remote_function import RemoteFunction
-    from balancer.embedded.cluster import Cluster
-    from balancer.errors import (
-        ClusterError,
-        ClusterFailed,
-        DeadlineExceeded,
-        Duplicate,
-        HandlerError,
-        KeyRefused,
-        NoRoute,
-        Overloaded,
-        Poisoned,
-        TooLarge,
-        Unavailable,
-    )
-    from balancer.errors.handler import BadRequest, Decline, Retry
-    from balancer.executor.errors import CallTimedOut, WorkerDied
-    from balancer.executor.executor import Executor
-    from balancer.maps.journal import Journal, JournalError
-    from balancer.protocol.values.registry import register_type
-    from balancer.protocol.wire.reply import Reply, Try
-    from balancer.worker.current_request import Current, current, replace_worker
-    from balancer.worker.task import task
+# Every process of a cluster imports this package, and few of them need zmq or asyncio.
+lazy from balancer.client import AsyncClient, Client
+lazy from balancer.client.remote_function import RemoteFunction
+lazy from balancer.embedded.cluster import Cluster
+lazy from balancer.errors import (
+    ClusterError,
+    ClusterFailed,
+    DeadlineExceeded,
+    Duplicate,
+    HandlerError,
+    KeyRefused,
+    NoRoute,
+    Overloaded,
+    Poisoned,
+    TooLarge,
+    Unavailable,
+)
+lazy from balancer.errors.handler import BadRequest, Decline, Retry
+lazy from balancer.executor.errors import CallTimedOut, WorkerDied
+lazy from balancer.executor.executor import Executor
+lazy from balancer.maps.journal import Journal, JournalError
+lazy from balancer.protocol.values.registry import register_type
+lazy from balancer.protocol.wire.reply import Reply, Try
+lazy from balancer.worker.current_request import Current, current, replace_worker
+lazy from balancer.worker.task import task
 
 # Increase the version for each release: pip does not replace a package by one with the same
 # version.
-__version__ = "0.69.0"
+__version__ = "0.71.0"
 
 __all__ = [
     "AsyncClient",
@@ -82,36 +79,3 @@ __all__ = [
     "replace_worker",
     "task",
 ]
-_MODULES = {
-    "client": ("AsyncClient", "Client"),
-    "client.remote_function": ("RemoteFunction",),
-    "embedded.cluster": ("Cluster",),
-    "errors.handler": ("BadRequest", "Decline", "Retry"),
-    "executor.errors": ("CallTimedOut", "WorkerDied"),
-    "executor.executor": ("Executor",),
-    "maps.journal": ("Journal", "JournalError"),
-    "protocol.values.registry": ("register_type",),
-    "protocol.wire.reply": ("Reply", "Try"),
-    "worker.current_request": ("Current", "current", "replace_worker"),
-    "worker.task": ("task",),
-}
-"""The public names of each module, for importing them on demand. A public name that is not listed
-here comes from ``balancer.errors``."""
-
-
-def __dir__() -> list[str]:
-    """Return the package's names, including those that are not imported yet, so that an interactive
-    prompt can complete them."""
-    return sorted({*globals(), *__all__})
-
-
-def __getattr__(name: str) -> Any:
-    # The public names are imported on first use. Every process of a cluster imports this package,
-    # and would start more slowly if that also loaded zmq and asyncio.
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    module = next((module for module, names in _MODULES.items() if name in names), "errors")
-    # Store the object in the module, so that later uses skip this function. That matters for
-    # ``current``, which a handler may look up for every request.
-    found = globals()[name] = getattr(import_module(f"balancer.{module}"), name)
-    return found

@@ -7,14 +7,12 @@ from contextlib import suppress
 
 from balancer.cli.arguments import OK, parse_command
 from balancer.protocol.net.keys.key_file import KEY_COMMAND, format_line
+lazy from balancer.protocol.net.keys.curve import new_secret
 
 
 def print_key(argv: list[str]) -> int:
     """Print a new secret key for a key file. If stdout is redirected to a file, first make that
     file readable only by its owner."""
-    # Imported only here, because it loads zmq, which would slow the start of every command.
-    from balancer.protocol.net.keys.curve import new_secret
-
     parse_command(argv, "key")
     # Some file systems have no permissions. If the file stays readable by others, the program that
     # later reads the key reports that.

@@ -8,7 +8,7 @@ import signal
 import sys
 import traceback
 from collections import defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from concurrent.futures import BrokenExecutor
 from contextlib import suppress
 from functools import partial
@@ -31,7 +31,7 @@ from balancer.maps.progress import tqdm_class
 from balancer.system.text.number_format import plural
 from balancer.system.text.printable_text import printable_line, short_message
 from balancer.system.text.text_files import check_line
-from balancer.system.text.units import parse_duration_s, parse_size_bytes
+from balancer.system.text.units import as_type, parse_duration_s, parse_size_bytes
 from balancer.worker.loading.handler_import import UnknownHandler, import_object
 
 CALLS_AHEAD = 10_000
@@ -48,19 +48,9 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     add("inputs", metavar="INPUT", nargs="*", default=[], help="(default: the lines of stdin)")
     add("--journal", metavar="FILE", help="store the results here, and reuse those that it has")
     add("-w", "--workers", metavar="N", type=int, help="how many processes (default: one per CPU)")
-    add("--timeout", metavar="DURATION", type=_read(parse_duration_s), help="limit for each call")
-    add("--memory-limit", metavar="SIZE", type=_read(parse_size_bytes), help="limit per worker")
+    add("--timeout", metavar="DURATION", type=as_type(parse_duration_s), help="limit for each call")
+    add("--memory-limit", metavar="SIZE", type=as_type(parse_size_bytes), help="limit per worker")
     add("--retries", metavar="N", type=int, default=0, help="further runs after a crash or a hang")
-
-
-def _read(parse: Callable[[str], float]) -> Callable[[str], float]:
-    def read(text: str) -> float:
-        try:
-            return parse(text)
-        except ValueError as error:
-            raise argparse.ArgumentTypeError(str(error)) from None
-
-    return read
 
 
 def run_map(argv: Sequence[str]) -> int:
@@ -103,7 +93,7 @@ def run_map(argv: Sequence[str]) -> int:
 
 
 def _run(
-    executor: Executor, function: Any, inputs: list[str], journal: str | None, report: "_Report"
+    executor: Executor, function: Any, inputs: list[str], journal: str | None, report: _Report
 ) -> None:
     with executor:
         try:

@@ -3,12 +3,9 @@
 from collections.abc import Callable
 from concurrent.futures import Future
 from threading import current_thread, main_thread
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-class GuardedFuture(Future[T]):
+class GuardedFuture[T](Future[T]):
     """A future that logs every exception of its done-callbacks, except that SystemExit and Ctrl-C
     still end the main thread.
 

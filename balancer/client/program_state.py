@@ -7,7 +7,7 @@ import threading
 def has_crashed() -> bool:
     """Return True if an exception has ended the program. Ask only while the program exits, because
     notebooks and test runners also store an exception here and go on."""
-    return hasattr(sys, "last_value") and not hasattr(sys, "ps1")
+    return hasattr(sys, "last_exc") and not hasattr(sys, "ps1")
 
 
 def is_failure(error: BaseException | None) -> bool:

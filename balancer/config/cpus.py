@@ -16,7 +16,7 @@ NUMEXPR_THREADS_MAX = 64
 def usable_cpus() -> int:
     """Return the number of CPUs that this process may use. That is the size of its CPU affinity
     mask, or the CPU quota of its container or service (rounded up) if the quota is lower."""
-    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cpus = os.process_cpu_count() or 1
     return min(cpus, quota_cpus() or cpus)
 
 
@@ -48,5 +48,5 @@ def _quota_of(group: str) -> int | None:
         text = " ".join(read_file(group, file) for file in files)
         quota_us, period_us = map(int, text.split())
         return max(1, -(-quota_us // period_us)) if quota_us >= 0 else None
-    except (ValueError, ZeroDivisionError):  # the files are missing, or the quota is "max"
+    except ValueError, ZeroDivisionError:  # the files are missing, or the quota is "max"
         return None

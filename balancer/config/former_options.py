@@ -1,4 +1,4 @@
-"""Convert the options that no longer exist, so that stored files open and their jobs finish.
+"""Convert the keys of former options, so that stored TOML files open and their jobs finish.
 
 With ``overtime``, a worker could go on after ``try_timeout`` for as long as its client waited.
 Without it, the worker was killed ``hang_kill_after`` later, by default a fifth of ``try_timeout``.
@@ -9,12 +9,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from balancer.config.long_jobs import derived_limits
-from balancer.config.options import FORMER_OPTIONS
+from balancer.config.options import FORMER_KINDS
 from balancer.config.value_types import DURATION_MAX_S
 
 Options = Mapping[str, Any]
 
-_FORMER = {option.name for option in FORMER_OPTIONS}
 _DELETE = (
     "Delete 'overtime' and 'hang_kill_after', and also 'try_timeout' and 'deadline' unless you "
     "have chosen them"
@@ -40,7 +39,7 @@ class Converted(NamedTuple):
 
 def convert(given: Options, drafts: Sequence[Options]) -> Converted:
     """Return today's options for the given ones."""
-    settings = {name: value for name, value in given.items() if name not in _FORMER}
+    settings = {name: value for name, value in given.items() if name not in FORMER_KINDS}
     if given.keys().isdisjoint(("overtime", "hang_kill_after")):
         return Converted(settings, drafts)
 

@@ -6,10 +6,8 @@ names the kind in the field "mistake" of its report to the process that started 
 """
 
 from types import ModuleType
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from balancer.system.process.worker_reports import Report
+lazy from balancer.system.process.worker_reports import Report
 
 EVERYWHERE = "everywhere"
 """A mistake that shows on any machine: a syntax error, or a missing name or module."""
@@ -47,7 +45,7 @@ def kind_of_mistake(error: BaseException) -> str:
     return HERE if is_known else ""
 
 
-def mistake_in(report: "Report") -> str:
+def mistake_in(report: Report) -> str:
     """Return the kind of mistake that a worker has reported, or "".
 
     Even a report of the kind "ready" can name a mistake: the worker has started, but could not

@@ -1,16 +1,15 @@
 """The future of an ``Executor``'s call, which can be cancelled or killed."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from balancer.client.guarded_callbacks import GuardedFuture
 from balancer.executor.errors import CallTimedOut, WorkerDied
 
-T = TypeVar("T")
 POLLS_MAX = 3
 """How many times ``result(timeout)`` raises CallTimedOut before it raises WorkerDied instead."""
 
 
-class CallFuture(GuardedFuture[T]):
+class CallFuture[T](GuardedFuture[T]):
     """The ``concurrent.futures.Future`` that an ``Executor`` returns for a call. The call can be
     cancelled until a worker begins it, and killed after that."""
 

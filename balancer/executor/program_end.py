@@ -32,9 +32,7 @@ class Endable(Protocol):
 _BEFORE_QUEUES_CLOSE = 100
 """The priority of our exit function in multiprocessing. It is high, so that open calls finish
 before multiprocessing closes the queues that they may use."""
-_UNHANDLED_EXCEPTION = "last_exc" if sys.version_info >= (3, 12) else "last_value"
-"""The attribute of ``sys`` that exists once an exception has ended the program."""
-_managers: "weakref.WeakSet[Endable]" = weakref.WeakSet()
+_managers: weakref.WeakSet[Endable] = weakref.WeakSet()
 _finalizers: dict[int, Finalize] = {}
 """Our exit function in multiprocessing, by the pid of the process that has registered it."""
 
@@ -58,7 +56,8 @@ def _end_all(keeps_open: bool = False) -> None:
     """
     managers = [manager for manager in list(_managers) if not manager.is_foreign]
     with suppress(KeyboardInterrupt):
-        if type(getattr(sys, _UNHANDLED_EXCEPTION, None)) is not KeyboardInterrupt:
+        # ``sys.last_exc`` exists once an exception has ended the program.
+        if type(getattr(sys, "last_exc", None)) is not KeyboardInterrupt:
             for manager in managers:
                 if keeps_open:
                     wait(list(manager.open))

@@ -8,7 +8,7 @@ import sqlite3
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
-from itertools import chain
+from itertools import batched, chain
 from typing import Any, NamedTuple
 
 import balancer
@@ -156,8 +156,7 @@ class OpenJournal:
             self._database.commit()
 
     def _run_for(self, statement: str, rows: list[Any]) -> None:
-        for start in range(0, len(rows), ROWS_AT_ONCE):
-            part = rows[start : start + ROWS_AT_ONCE]
+        for part in batched(rows, ROWS_AT_ONCE, strict=False):
             places = ", ".join([f"({', '.join('?' * len(part[0]))})"] * len(part))
             self._database.execute(statement.format(places), [*chain(*part)])
 

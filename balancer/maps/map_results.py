@@ -56,6 +56,7 @@ class MapResults:
         pairs of item and result, in the order in which the calls end."""
         if chunksize == 1:
             return (self._in_order if ordered else self._as_completed)(submit, items)
+        # ``itertools.batched`` would allocate room for a whole chunk, however few items there are.
         chunks = ((chunk,) for chunk in iter(lambda: tuple(islice(items, chunksize)), ()))
         if ordered:
             return _flattened(self._in_order(submit, chunks))
@@ -95,7 +96,7 @@ class MapResults:
         self,
         submitted: dict[Future[Any], Any],
         further: Iterator[tuple[Future[Any], Any]],
-        ended: "_EndedCalls",
+        ended: _EndedCalls,
     ) -> Iterator[tuple[Any, Any]]:
         try:
             while submitted:

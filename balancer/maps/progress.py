@@ -91,7 +91,7 @@ class ProgressBar:
         """Return the size of the terminal, or None if there is none with a row to spare."""
         try:
             size = os.get_terminal_size(self._stream.fileno())
-        except (AttributeError, OSError, ValueError):
+        except AttributeError, OSError, ValueError:
             return None
         return size if min(size) > 2 and os.environ.get("TERM") != "dumb" else None
 

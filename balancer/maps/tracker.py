@@ -233,7 +233,7 @@ class Tracker:
 
 def _add_to(journal: OpenJournal, keys: list[bytes | None], results: list[Any]) -> int:
     """Add results to the journal, and return how many of them it cannot store."""
-    return len(keys) - sum(map(journal.add_result, keys, results))
+    return len(keys) - sum(map(journal.add_result, keys, results, strict=False))
 
 
 def _bound_in(tracking: Tracking) -> bytes:

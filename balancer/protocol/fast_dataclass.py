@@ -2,13 +2,11 @@
 create."""
 
 from dataclasses import dataclass, fields
-from typing import Any, TypeVar, dataclass_transform
-
-Record = TypeVar("Record")
+from typing import Any, dataclass_transform
 
 
 @dataclass_transform(frozen_default=True)
-def record(cls: type[Record]) -> type[Record]:
+def record[Record](cls: type[Record]) -> type[Record]:
     """Turn a class into a fast dataclass with slots, which only type checkers see as frozen.
 
     At run time the class is not frozen, because a frozen record takes three times as long to
@@ -16,8 +14,6 @@ def record(cls: type[Record]) -> type[Record]:
     generic functions below. If ``dataclass`` generated their code for each class, the balancer
     would start 20 ms later.
     """
-    # Without a docstring, dataclass would inspect the signature to generate one.
-    cls.__doc__ = cls.__doc__ or cls.__name__
     made = dataclass(slots=True, eq=False, repr=False)(cls)
     names = [field.name for field in fields(made)]  # type: ignore[arg-type]  # it is a dataclass now
     compared = [field.name for field in fields(made) if field.compare]  # type: ignore[arg-type]

@@ -49,12 +49,6 @@ class Policy(StrEnum):
     """Ask the worker with the shortest average time for a request."""
 
 
-# Shortcuts for code that runs for every request. On Python 3.11, looking a member up in the enum
-# would take 0.1 µs each time.
-RECENT = Policy.RECENT
-FASTEST = Policy.FASTEST
-
-
 @dataclass(frozen=True, slots=True)
 class WorkerRange:
     """The settings of a pool that starts and stops workers as the load requires. The upper bound is

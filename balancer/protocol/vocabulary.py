@@ -45,11 +45,6 @@ class Outcome(StrEnum):
     """The handler could not do its work now, and asks for another attempt later."""
 
 
-# A shortcut for code that runs for every request. On Python 3.11, looking the member up in the enum
-# would take 0.1 µs each time.
-ANSWER = Outcome.ANSWER
-
-
 class Batching(StrEnum):
     """How a worker handles several requests in one message."""
 

@@ -108,6 +108,7 @@ class Server:
             on_full=self._log_full,
             log_refusal=self._log_refusal,
             is_ready=self._readiness.is_ready,
+            has_name=self._dispatcher.has_name,
             ends_streams=self._dispatcher.ends_streams,
             try_timeout_s=self._try_timeout_s,
             silence_scale_s=self._dispatcher.silence_scale_s,

@@ -76,6 +76,7 @@ class Transport:
         on_full: Callable[[int], None] = lambda connections: None,
         log_refusal: Callable[[str], None] = lambda text: None,
         is_ready: Callable[[], bool] = lambda: True,
+        has_name: Callable[[str], bool | None] = lambda name: False,
         ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False,
         try_timeout_s: Callable[[WorkerId], float] = lambda worker: math.inf,
         silence_scale_s: Callable[[WorkerId, Silent], float] = lambda *_: 0.0,
@@ -91,6 +92,7 @@ class Transport:
           ``on_full`` is called with that limit.
         - ``log_refusal`` gets a line for the log about a client's mistake.
         - ``is_ready`` returns True if clients are to be told that the cluster is ready.
+        - ``has_name`` tells whether the cluster serves a name that a client asks about.
         - ``Links`` explains ``ends_streams``, ``try_timeout_s`` and ``silence_scale_s``.
         """
         self._boot = boot
@@ -113,6 +115,7 @@ class Transport:
             request_name=self.request_name,
             boot=boot,
             is_ready=is_ready,
+            has_name=has_name,
         )
         self._router = self.frontend.router
         self._close_keyed_endpoints: Callable[[], None] = lambda: None

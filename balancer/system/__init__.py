@@ -1,1 +1,1 @@
-"""What any process needs of its machine: child processes, their containment, and text."""
+"""What any process needs of its machine: child processes, containment, modules and text."""

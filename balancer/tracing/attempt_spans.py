@@ -37,11 +37,11 @@ class AttemptSpans:
         """The spans that have not ended yet, by the id of the request and the number of the
         attempt."""
 
-    def start(self, task: Task) -> "AttemptSpan":
+    def start(self, task: Task) -> AttemptSpan:
         """Start the span of an attempt, as a child of its caller's span if there is one."""
         return self._start(task, task.route, _caller_of(task), SpanKind.SERVER, {})
 
-    def start_http(self, task: Task, request: HttpRequest) -> "AttemptSpan":
+    def start_http(self, task: Task, request: HttpRequest) -> AttemptSpan:
         """Start the span of an attempt in which a web application answers an HTTP request. Where
         ``http_requests.pass_on`` allows it, also write this span into the request's header
         ``traceparent``, so that it becomes the parent of the application's own spans."""
@@ -63,7 +63,7 @@ class AttemptSpans:
         parent: Context,
         kind: SpanKind,
         attributes: dict[str, str | int],
-    ) -> "AttemptSpan":
+    ) -> AttemptSpan:
         attributes = attributes | _attributes(task.id, task.attempt, self._worker)
         span = TRACER.start_span(span_name("attempt", route), parent, kind, attributes)
         self._open[task.id, task.attempt] = span

@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator, Generator, Iterator
 from concurrent.futures import Future
 from contextlib import aclosing
-from typing import Any, TypeVar
+from typing import Any
 
 from opentelemetry.trace import SpanKind, StatusCode, set_span_in_context
 
@@ -11,8 +11,6 @@ from balancer.errors import ClusterError
 from balancer.protocol.wire.reply import Reply
 from balancer.protocol.wire.trace_context import parent_in
 from balancer.tracing.tracer import PROPAGATOR, TRACER, span_name
-
-Item = TypeVar("Item")
 
 
 class CallSpan:
@@ -40,7 +38,7 @@ class CallSpan:
             self._span.set_attribute("failover.request", reply.request)
         return reply
 
-    def __enter__(self) -> "CallSpan":
+    def __enter__(self) -> CallSpan:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
@@ -61,12 +59,12 @@ class CallSpan:
         """End the span when the future is done."""
         future.add_done_callback(lambda it: self.end(None if it.cancelled() else it.exception()))
 
-    def around(self, items: Iterator[Item]) -> Generator[Item, None, None]:
+    def around[Item](self, items: Iterator[Item]) -> Generator[Item]:
         """Yield the items, and end the span when the iteration ends."""
         with self:
             yield from items
 
-    async def around_async(self, items: AsyncGenerator[Item, None]) -> AsyncGenerator[Item, None]:
+    async def around_async[Item](self, items: AsyncGenerator[Item]) -> AsyncGenerator[Item]:
         """Yield the items of an async generator, and end the span when the iteration ends."""
         with self:
             async with aclosing(items):

@@ -11,6 +11,7 @@ import re
 import socket
 from collections.abc import Sequence
 from typing import NamedTuple
+lazy import ipaddress
 
 from balancer.config.addresses import unix_path_of
 from balancer.protocol.net.listener import CannotBind as CannotBind
@@ -159,9 +160,6 @@ def is_local(listener: socket.socket) -> bool:
 
 
 def _is_loopback(host: str) -> bool:
-    # Imported here, so that the launcher of a cluster without web servers does not load it.
-    import ipaddress
-
     with contextlib.suppress(ValueError):
         return ipaddress.ip_address(host).is_loopback
     return False

@@ -32,7 +32,7 @@ _RETRY = {b"retry-after": b"1"}
 class HttpServer:
     """An HTTP server that passes every request to one handler, and limits its connections."""
 
-    def __init__(self, handler: Handler, protocol: "type[LimitedProtocol]") -> None:
+    def __init__(self, handler: Handler, protocol: type[LimitedProtocol]) -> None:
         self.state = ServerState(handler)
         self._protocol = protocol
         self._connections = self.state.connections
@@ -107,7 +107,7 @@ class HttpServer:
             try:
                 connection, peer = listener.accept()
             except BlockingIOError:
-                # asyncio's sock_accept is not used, because it fails if it is cancelled.
+                # asyncio's sock_accept is not used, because a cancel could lose a connection.
                 await until_readable(listener)
                 continue
             except OSError as error:
@@ -135,12 +135,12 @@ class HttpServer:
         while len(self._connections) + len(self._connecting) > self._connections_max * 1.25:
             await asyncio.sleep(PAUSE_S)
 
-    def _new_protocol(self) -> "LimitedProtocol":
+    def _new_protocol(self) -> LimitedProtocol:
         protocol = self._protocol(self.state)
         protocol.on_connected = self._admit
         return protocol
 
-    def _admit(self, protocol: "LimitedProtocol") -> None:
+    def _admit(self, protocol: LimitedProtocol) -> None:
         if not self._evict_excess():
             protocol.refuse_request(self._full_text())
 
@@ -179,7 +179,7 @@ class LimitedProtocol(HttpProtocol):
     """A closing connection discards what its client still sends. It ends when the client has sent
     nothing for ``closing_silence_s``, and after ``closing_timeout_s`` at the latest."""
 
-    on_connected: "Callable[[LimitedProtocol], None] | None" = None
+    on_connected: Callable[[LimitedProtocol], None] | None = None
 
     _stalled_since: float | None = None
 

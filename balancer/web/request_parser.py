@@ -142,8 +142,6 @@ class RequestParser:
             headers = _with_repeated(self._headers)
         if len(headers.get(b"content-length", b"")) > _LENGTH_DIGITS_MAX:
             raise InvalidHttp(400, f"Content-Length may have at most {_LENGTH_DIGITS_MAX} digits")
-        if not target.isascii():
-            raise InvalidHttp(400, _INVALID_URL)  # older versions of httptools accept such a URL
         if target[:1] != b"/" and method != "CONNECT":
             target = _as_path(request, headers, target)
         request["raw_path"], _, request["query_string"] = target.partition(b"#")[0].partition(b"?")

@@ -9,10 +9,13 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
+lazy from datetime import UTC, datetime
 
 from balancer.system.text.advice import NO_EFFECT
 from balancer.system.text.app_names import without_arguments
 from balancer.worker.options import WorkerOptions
+lazy from balancer.config.options import OPTIONS, Settings
+lazy from balancer.system.process import systemd
 
 _VARIABLES_FOR_HANDLERS = ("CLUSTER_BIND", "CLUSTER_NAME", "CLUSTER_RUNTIME_DIR")
 """With these variables, a handler finds a cluster. So they are not meant for the worker itself."""
@@ -63,7 +66,6 @@ def _unread_variables(parser: argparse.ArgumentParser, options: WorkerOptions) -
         return
     # Imported only here, because these modules would slow the start of every worker.
     from balancer.config.config_error_and_checks import ConfigError, read_value
-    from balancer.config.options import OPTIONS, Settings
 
     unread = f"{NO_EFFECT} in the command 'worker', which reads only its command line"
     if texts.get("CLUSTER_HANDLERS"):
@@ -91,11 +93,6 @@ def _unread_variables(parser: argparse.ArgumentParser, options: WorkerOptions) -
 
 def _warn(text: str, options: WorkerOptions) -> None:
     """Write a warning to stderr, in the format of the worker's log."""
-    # Imported only here, because these modules would slow the start of every worker.
-    from datetime import UTC, datetime
-
-    from balancer.system.process import systemd
-
     line = f"warning: {text}\n"
     if options.log_format == "json":
         name = options.name or without_arguments(options.handler)

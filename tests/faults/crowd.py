@@ -1,4 +1,8 @@
-"""Let more clients connect, flood and leave than the balancer has file descriptors.
+"""Let a crowd of clients connect, flood and leave.
+
+With TCP, there are twice as many clients as the balancer has file descriptors. At an ``ipc://``
+address there are half as many, which is the limit in "Limits of libzmq" in the manual. Beyond it,
+libzmq may abort.
 
 The balancer must not end, a client that was there before must get every answer, and a new one must
 be served afterwards.
@@ -25,9 +29,8 @@ from tests.support.waiting import PATIENCE_S
 
 REQUEST = b"\xc0"
 STAY_S = 2.0
-IPC_DESCRIPTORS_MIN = 2200
-"""With 1,024, libzmq aborts at an ``ipc://`` address. On a slow machine it may do so with this
-many, too, and then this run fails: see "Limits of libzmq" in the manual."""
+OWN_CLIENTS = 2
+"""Besides the crowd: the early and the late one."""
 
 
 def flood(address, clients, requests, rounds):
@@ -51,9 +54,8 @@ def flood(address, clients, requests, rounds):
 
 def run(address, descriptors, requests, rounds):
     """Print the figures, and return the problems."""
-    if address.startswith("ipc://"):
-        descriptors = max(descriptors, IPC_DESCRIPTORS_MIN)
-    clients = 2 * descriptors
+    is_tcp = address.startswith("tcp://")
+    clients = 2 * descriptors if is_tcp else descriptors // 2 - OWN_CLIENTS
     limited = ("sh", "-c", f'ulimit -n {descriptors}; exec "$@"', "sh")
     options = "workers.demo:echo", "-w", "2", *LONG_TIMEOUTS
     with (
@@ -74,7 +76,7 @@ def run(address, descriptors, requests, rounds):
         with Client(cluster.address, timeout=PATIENCE_S) as late:
             assert [*late.map(["served"])] == ["served"]  # a map waits for room in the queue
         problems = [] if balancer_pid(cluster) == balancer.pid else ["the balancer has ended"]
-        if "connection limit reached" not in cluster.log():
+        if is_tcp and "connection limit reached" not in cluster.log():
             problems.append("the clients have not reached the limit of connections")
     print(f"{address}: early client {dict(outcomes)}; the balancer's peak {peak_bytes >> 20} MiB")
     unexpected = outcomes.keys() - {"still here", "queue_full"}

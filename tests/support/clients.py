@@ -108,7 +108,7 @@ def asker(address: str) -> Iterator[Asker]:
 
 
 @contextmanager
-def plain_client(address: str, kind: int = zmq.REQ) -> Iterator["PlainClient"]:
+def plain_client(address: str, kind: int = zmq.REQ) -> Iterator[PlainClient]:
     """A client written with pyzmq alone, as a user of another library would."""
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     client = PlainClient(context.socket(kind))

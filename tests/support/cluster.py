@@ -64,7 +64,7 @@ class LaunchedCluster:
         self._log_lines: list[str] = []
         self._shown_log: ShownLog | None = None
 
-    def __enter__(self) -> "LaunchedCluster":
+    def __enter__(self) -> LaunchedCluster:
         self.start()
         try:
             self.wait_for_log("ready on", "but waits for a worker in")
@@ -118,7 +118,7 @@ class LaunchedCluster:
             while data := os.read(self._log_pipe, 1 << 16):
                 *lines, self._partial = (self._partial + data).split(b"\n")
                 self._log_lines += [line.decode(errors="replace") for line in lines]
-        except (BlockingIOError, OSError):
+        except BlockingIOError, OSError:
             pass
         return "\n".join(self._log_lines)
 

@@ -12,7 +12,7 @@ from typing import IO
 SHOWN_CHARACTERS_MAX = 20_000
 KEPT_LINES_MAX = 200
 
-_logs: list["ShownLog"] = []
+_logs: list[ShownLog] = []
 
 
 class ShownLog:

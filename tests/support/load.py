@@ -9,13 +9,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.support.clients import Reply, asker
 from tests.support.http import Answer
 from tests.support.waiting import PATIENCE_S, wait_until
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +65,7 @@ class Load:
         self._must_stop = threading.Event()
         self._threads = [threading.Thread(target=self._run, daemon=True) for _ in range(at_once)]
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         with self._turn:
             for thread in self._threads:
                 thread.start()
@@ -177,7 +175,7 @@ def http_sender(port: int) -> Iterator[Callable[..., Answer]]:
 
 
 @contextmanager
-def _pool(
+def _pool[T](
     connect: Callable[[], AbstractContextManager[T]],
 ) -> Iterator[Callable[[], AbstractContextManager[T]]]:
     """Yield a function that lends an idle connection or a new one. A failed one is not reused."""

@@ -36,7 +36,7 @@ class Proxy:
         self._is_thawed.set()
         self._connections: set[asyncio.Task[None]] = set()
 
-    def __enter__(self) -> "Proxy":
+    def __enter__(self) -> Proxy:
         self._listener = socket.create_server(("127.0.0.1", 0))
         self._listener.setblocking(False)
         if self.bytes_per_s < math.inf:  # a large buffer would hide the limit from the sender

@@ -5,15 +5,12 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 PATIENCE_S = 60.0
 """How long a test waits for anything. Only a failing test waits so long."""
 
 NEVER_S = 600.0
 """A duration that no test outlasts: for the timeout or the sleep that must not be waited for."""
-
-T = TypeVar("T")
 
 
 class Gate:
@@ -29,7 +26,7 @@ class Gate:
         Path(self.path).unlink(missing_ok=True)
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T], *, what: str = "", step: Callable[[], object] | None = None
 ) -> T:
     """Return the first true value of the condition. Fail if there is none within ``PATIENCE_S``.
@@ -47,7 +44,7 @@ def wait_until(
     return found
 
 
-def sample_until(measure: Callable[[], T], is_settled: Callable[[T], bool]) -> T:
+def sample_until[T](measure: Callable[[], T], is_settled: Callable[[T], bool]) -> T:
     """Return the first sample that is settled, or the last one within ``PATIENCE_S``.
 
     Judge this sample, not a later one. Even an idle process opens a file for a moment.
@@ -63,7 +60,7 @@ def sample_until(measure: Callable[[], T], is_settled: Callable[[T], bool]) -> T
     return samples[-1]
 
 
-async def wait_until_async(condition: Callable[[], T], *, what: str = "") -> T:
+async def wait_until_async[T](condition: Callable[[], T], *, what: str = "") -> T:
     """``wait_until`` for a coroutine."""
     began_at = time.monotonic()
     while not (found := condition()):

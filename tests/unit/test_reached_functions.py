@@ -98,14 +98,13 @@ Shop().price = Shop().price
 os.kill(os.getpid(), 9)
 """
 
-if sys.version_info >= (3, 12):
 
-    def test_a_killed_process_without_variables_privileges_or_descriptors_is_recorded(project):
-        venv.create(project / "venv", symlinks=True)
-        python = project / "venv/bin/python"
-        (project / "log").write_text("an earlier record\n")
-        command = ["env", "-i", python, "-c", KILLED, project.resolve()]
-        done = run_tool(project, "record", *command, python=python)
-        assert (done.returncode, done.stderr) == (256 - signal.SIGKILL, "")
-        assert {"an earlier record", *RECORDS} <= {*(project / "log").read_text().splitlines()}
-        assert list(project.glob("venv/**/*.pth")) == []
+def test_a_killed_process_without_variables_privileges_or_descriptors_is_recorded(project):
+    venv.create(project / "venv", symlinks=True)
+    python = project / "venv/bin/python"
+    (project / "log").write_text("an earlier record\n")
+    command = ["env", "-i", python, "-c", KILLED, project.resolve()]
+    done = run_tool(project, "record", *command, python=python)
+    assert (done.returncode, done.stderr) == (256 - signal.SIGKILL, "")
+    assert {"an earlier record", *RECORDS} <= {*(project / "log").read_text().splitlines()}
+    assert list(project.glob("venv/**/*.pth")) == []

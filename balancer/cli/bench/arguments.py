@@ -5,7 +5,7 @@ import json
 import math
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from balancer.cli.arguments import CLUSTER_FLAGS, parse_command
 from balancer.cli.bench.schedule import CONCURRENCY_DEFAULT, BenchPlan
@@ -22,9 +22,6 @@ TIMEOUT_DEFAULT_S = 5.0
 
 REQUEST_DEFAULT = "hello"
 PIPE_BYTES_MAX = 128 << 20
-
-
-T = TypeVar("T")
 
 
 class BenchArguments(NamedTuple):
@@ -101,7 +98,7 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
 
 
-def _value(flags: Mapping[str, Any], name: str, read: Callable[[str], T], default: T) -> T:
+def _value[T](flags: Mapping[str, Any], name: str, read: Callable[[str], T], default: T) -> T:
     if name not in flags:
         return default
     try:

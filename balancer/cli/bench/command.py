@@ -1,7 +1,6 @@
 """The command ``bench``: find the cluster, run the load and print the result."""
 
 import contextlib
-import os
 import signal
 import sys
 from collections.abc import Mapping, Sequence
@@ -15,7 +14,7 @@ from balancer.cli.bench.report import bar, render
 from balancer.cli.bench.results import Result, Run, RunStats, result
 from balancer.cli.bench.schedule import BenchPlan
 from balancer.cli.bench.worker_killer import WorkerKiller
-from balancer.cli.cluster_commands import fail_without_cluster
+from balancer.cli.cluster_commands import fail_without_cluster, terminal_width
 from balancer.cli.events_and_trace import print_json
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.file_and_environment import read_settings
@@ -127,17 +126,12 @@ class Progress:
             self._drawn_at_s = now_s
             self._answered_then = stats.answered
             line = progress_line(now_s, self._duration_s, stats, rate_per_s)
-            print(_CLEAR + line[: self._columns() - 1], end="", file=sys.stderr, flush=True)
+            width = terminal_width(sys.stderr.fileno()) or 80
+            print(_CLEAR + line[: width - 1], end="", file=sys.stderr, flush=True)
 
     def clear(self) -> None:
         if self._is_shown:
             print(_CLEAR, end="", file=sys.stderr, flush=True)
-
-    def _columns(self) -> int:
-        try:
-            return os.get_terminal_size(sys.stderr.fileno()).columns or 80
-        except OSError:
-            return 80
 
 
 def progress_line(now_s: float, duration_s: float, stats: RunStats, rate_per_s: float) -> str:

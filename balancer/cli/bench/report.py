@@ -2,6 +2,7 @@
 
 import textwrap
 from collections.abc import Mapping, Sequence
+from itertools import batched
 from typing import Any
 
 from balancer.cli.bench.results import INTERRUPTED, Result
@@ -196,10 +197,10 @@ def _timeline(result: Result) -> list[str]:
         return []
     step = -(-slots // TIMELINE_COLUMNS_MAX)
     slot_s = timeline["slot_s"] * step
-    ok = [sum(part) for part in _parts(timeline["ok"], step)]
-    failed = [sum(part) for part in _parts(timeline["failed"], step)]
-    longest_ms = [max(part) for part in _parts(timeline["longest_ms"], step)]
-    kills = [sum(part) for part in _parts(timeline["kills"], step)]
+    ok = [sum(part) for part in batched(timeline["ok"], step, strict=False)]
+    failed = [sum(part) for part in batched(timeline["failed"], step, strict=False)]
+    longest_ms = [max(part) for part in batched(timeline["longest_ms"], step, strict=False)]
+    kills = [sum(part) for part in batched(timeline["kills"], step, strict=False)]
     end = f"{slots * timeline['slot_s']:.4g} s"
     ruler = f"0 s{end:>{max(len(end) + 1, len(ok) - 3)}}"
     lines = [
@@ -217,10 +218,6 @@ def _timeline(result: Result) -> list[str]:
         )
         lines.append(_row("kill -9", marks, number(sum(kills))))
     return lines
-
-
-def _parts(values: Sequence[Any], step: int) -> list[Sequence[Any]]:
-    return [values[start : start + step] for start in range(0, len(values), step)]
 
 
 # --- conclusion ---------------------------------------------------------------------------------

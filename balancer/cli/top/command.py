@@ -8,6 +8,7 @@ from balancer.cli.arguments import parse_command, select_cluster, ways_to_instal
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.value_types import duration
 from balancer.system.text.run_and_install_commands import TO_TYPE
+from balancer.system.text.units import as_type
 
 INTERVAL_MIN_S = 0.1
 INTERVAL_S = 1.0
@@ -34,16 +35,9 @@ def _add_interval(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--interval",
         metavar="DURATION",
-        type=_interval_s,
+        type=as_type(duration(INTERVAL_MIN_S).read),
         help="time between updates (default: 1s)",
     )
-
-
-def _interval_s(text: str) -> float:
-    try:
-        return float(duration(INTERVAL_MIN_S).read(text))
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def _refuse_without_terminal(environ: Mapping[str, str]) -> None:

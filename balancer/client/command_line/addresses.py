@@ -10,6 +10,7 @@ from balancer.client.client import DEFAULT_ADDRESS
 from balancer.protocol.control.discovery import control_paths, look_first_in
 from balancer.protocol.control.runtime_directory import CLIENTS
 from balancer.system.text.printable_text import quoted
+lazy from balancer.protocol.control.queries import NotRunning, ask, running_names
 
 CONNECT_S = 1.0
 """How long a private socket may take to accept a connection."""
@@ -23,8 +24,6 @@ def default_addresses(environ: Mapping[str, str]) -> list[str]:
 def address_of_cluster(name: str) -> str:
     """Return the address of the user's running cluster of this name. Raise LookupError if there is
     none."""
-    from balancer.protocol.control.queries import NotRunning, ask, running_names
-
     if address := _private_address({**os.environ, "CLUSTER_NAME": name}):
         return address
     try:
@@ -40,8 +39,6 @@ def address_of_cluster(name: str) -> str:
 def other_addresses(tried: Sequence[str]) -> Iterator[str]:
     """Yield a hint with the ``--connect`` option for each of this user's running clusters whose
     address is not in ``tried``. If CLUSTER_NAME is set, consider only the cluster of that name."""
-    from balancer.protocol.control.queries import NotRunning, ask, running_names
-
     chosen = os.environ.get("CLUSTER_NAME", "").rstrip("\r\n")
     for name in [chosen] if chosen else running_names():
         with suppress(NotRunning, KeyError):

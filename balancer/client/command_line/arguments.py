@@ -9,6 +9,7 @@ from typing import Any, NoReturn
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S
 from balancer.system.text.printable_text import quoted, short_message
 from balancer.system.text.units import format_duration_s, parse_duration_s
+lazy from balancer.protocol.net.keys.key_file import FILE_BYTES_MAX, FORMAT
 
 
 class _ClientParser(argparse.ArgumentParser):
@@ -21,7 +22,9 @@ def call_parser(environ: Mapping[str, str], program: str) -> argparse.ArgumentPa
     parser = _ClientParser(
         prog=program,
         description="Send requests to a running cluster and print the replies.",
-        epilog="Without a REQUEST, each line of the standard input is sent as one request. "
+        epilog="If the first of several words names a function, the others are its arguments, as "
+        "in 'add 1 b=2'. After '--' or with --route, each word is a request. "
+        "Without a REQUEST, each line of the standard input is sent as one request. "
         "The lines run at the same time, and their results are printed in order. "
         "Empty lines are skipped. "
         "At a terminal there is a prompt; enter 'exit' to leave it. "
@@ -113,8 +116,6 @@ def _is_key_file(path: str) -> bool:
     the client reports the problem and does not connect without encryption."""
     if not os.path.isfile(path):
         return False
-    from balancer.protocol.net.keys.key_file import FILE_BYTES_MAX, FORMAT
-
     with suppress(OSError), open(path, "rb") as file:
         # Removing the zero bytes also finds the marker in a file that was saved as UTF-16.
         return FORMAT.encode() in file.read(FILE_BYTES_MAX).replace(b"\0", b"")

@@ -18,7 +18,7 @@ from types import BuiltinFunctionType
 from typing import Any
 
 
-def queue_class() -> "type[SimpleQueue[Any]]":
+def queue_class() -> type[SimpleQueue[Any]]:
     """Return the queue class for a mailbox: gevent's if threads are greenlets, and otherwise the
     unpatched ``SimpleQueue``. The name ``queue.SimpleQueue`` cannot be used, because gevent may
     have patched it although threads are not patched, or the reverse."""
@@ -28,7 +28,7 @@ def queue_class() -> "type[SimpleQueue[Any]]":
     return green
 
 
-def poll_class() -> "type[select.poll] | type[GreenPoll]":
+def poll_class() -> type[select.poll] | type[GreenPoll]:
     """Return the class with which a thread polls. If threads are greenlets, the system's poll would
     stop all of them."""
     is_patched = type(select.poll) is not BuiltinFunctionType and "gevent" in sys.modules

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Sequence
+lazy import logging
 
 from balancer.client.error_replies import why_unreachable
 
@@ -30,7 +31,5 @@ class MissingCluster:
         # Without free file descriptors, the import would fail. The call's error names a shortage.
         if self.should_warn and not shortage and now >= self._since + QUIET_S:
             self.should_warn = False
-            import logging  # Imported here, because logging takes long to load.
-
             why = why_unreachable(self._addresses, {}, None)
             logging.getLogger("balancer.client").warning("%s Calls wait until their timeout.", why)

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from hashlib import sha256
 from traceback import walk_stack
 
-from balancer.executor.pickles.pickling import MAIN_NAMES
 from balancer.executor.worker_main import warnings
+from balancer.system.own_modules import MAIN_NAMES
 
 DIFFERS = (
     "a Dask worker has another value than your program for the environment variable {}, which your "

@@ -7,12 +7,12 @@ module, or be stored inside an object. This module makes such an import fail.
 """
 
 import sys
-from collections.abc import Sequence
 from functools import wraps
-from importlib.machinery import ModuleSpec, PathFinder
 from traceback import walk_stack
 from types import ModuleType
 from typing import Any
+
+from balancer.system.import_hook import after_import
 
 _MODULE = "distributed.deploy.cluster"
 REFUSAL = (
@@ -23,31 +23,9 @@ REFUSAL = (
 
 def forbid_at_import() -> None:
     """From now on, making a Dask cluster during an import raises RuntimeError."""
-    if _MODULE in sys.modules:
-        _guard(sys.modules[_MODULE])
-    else:
-        # Most workers never import Dask, so do not import it here. Install a hook instead, which
-        # patches Dask's Cluster class if its module is ever imported.
-        sys.meta_path.insert(0, _ClusterFinder())
-
-
-class _ClusterFinder:
-    """An import hook that patches the base class of Dask's clusters with ``_guard``, as soon as the
-    module of that class has been imported."""
-
-    def find_spec(
-        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        spec = PathFinder.find_spec(name, path) if name == _MODULE else None
-        if spec is not None and spec.loader is not None:
-            run = spec.loader.exec_module
-
-            def run_and_guard(module: ModuleType) -> None:
-                run(module)
-                _guard(module)
-
-            spec.loader.exec_module = run_and_guard  # type: ignore[method-assign]
-        return spec
+    # Most workers never import Dask, so do not import it here. Install a hook instead, which
+    # patches Dask's Cluster class if its module is ever imported.
+    after_import(_MODULE, lambda: _guard(sys.modules[_MODULE]))
 
 
 def _guard(module: ModuleType) -> None:

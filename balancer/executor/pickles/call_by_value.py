@@ -22,8 +22,9 @@ from balancer.executor.pickles.initializer_globals import (
     names_in,
 )
 from balancer.executor.pickles.name_or_value import Sender
-from balancer.executor.pickles.pickling import MAIN_NAMES, Deferred
+from balancer.executor.pickles.pickling import Deferred
 from balancer.executor.pickles.value_pickler import Reduced, ValuePickler
+from balancer.system.own_modules import MAIN_NAMES
 from balancer.system.process.supported_python import assumption
 
 _PLAIN = (NoneType, bool, int, float, str, bytes, tuple, list, dict, set)

@@ -35,7 +35,9 @@ from balancer.executor.pickles.pickling import (
     message_of,
     parts_of,
 )
+from balancer.system.own_modules import MAIN_NAMES
 from balancer.system.process.supported_python import assumption
+lazy from balancer.executor.pickles.call_by_value import CallPickler, WatchingPickler
 
 _KEYS_OF_MAIN = ("init_main_from_name", "init_main_from_path")
 
@@ -91,7 +93,7 @@ class CallSender(Sender):
             return
         try:
             with open(sys.modules["__main__"].__file__ or "", "rb") as file:
-                tree = _parse(file.read())
+                tree = ast.parse(file.read())
         except (OSError, AttributeError, SyntaxError, ValueError) as error:
             is_missing = isinstance(error, OSError) and "init_main_from_path" in found
             self._script = {} if is_missing else found
@@ -148,8 +150,6 @@ class CallSender(Sender):
         return super().pickled(value, references)
 
     def by_value(self, references: Any, file: Any, take_buffer: Any) -> Any:
-        from balancer.executor.pickles.call_by_value import CallPickler, WatchingPickler
-
         if references is None:
             return CallPickler(file, take_buffer, self, None)
         references.begin_by_value()
@@ -166,10 +166,8 @@ class CallSender(Sender):
         among its arguments are registered to be passed to the new process.
         """
         if value is None or not has_cloudpickle():
-            self.reducers.update(_reducers_for_locks())
             return self.dumps(value)
         sender = copy(self)
-        sender.reducers = self.reducers | _reducers_for_locks()
         # The joblib backend uses the reducers of loky, joblib's default pool. They cannot pickle
         # multiprocessing's shared ``Value`` and ``Array``, so add multiprocessing's own reducers
         # for these.
@@ -191,32 +189,14 @@ def how_to_import_main() -> dict[str, str]:
         # passed on unchanged.
         check(data["name"] is name)
         check(found or not is_importable)
-        check(all(alias in sys.modules for alias in pickling.MAIN_NAMES))
+        check(all(alias in sys.modules for alias in MAIN_NAMES))
     return found
-
-
-def _reducers_for_locks() -> Reducers:
-    locks = sys.modules.get("multiprocessing.synchronize")
-    return dict.fromkeys(locks.SemLock.__subclasses__(), _reduce_lock) if locks else {}
 
 
 def _reducers_for_shared_values() -> Reducers:
     reducers = pickling.reducers_of_multiprocessing().items()
     modules = "multiprocessing.sharedctypes", "multiprocessing.heap"
     return {kind: one for kind, one in reducers if getattr(one, "__module__", "") in modules}
-
-
-def _reduce_lock(lock: Any) -> Any:
-    """Pickle a multiprocessing lock. Raise RuntimeError for a lock that was created with the fork
-    context, because before Python 3.11.5 it would crash the worker."""
-    with assumption("a lock of multiprocessing has no _semlock.name"):
-        name = lock._semlock.name
-    if name is None:
-        raise RuntimeError(
-            "a lock from the 'fork' context cannot be sent to a worker: create locks and shared "
-            "values with get_context('spawn'), not 'fork'"
-        )
-    return lock.__reduce_ex__(pickling.PROTOCOL)
 
 
 def _is_marimo_notebook() -> bool:
@@ -232,17 +212,6 @@ def _is_marimo_notebook() -> bool:
     """
     main = vars(sys.modules["__main__"])
     return "__builtin__" in main and main.get("__loader__") is None and "get_ipython" not in main
-
-
-def _parse(source: bytes, retries: int = 10) -> ast.Module:
-    """Parse the script. Before Python 3.11.8, ``ast.parse`` may raise SystemError if another thread
-    parses at the same time (CPython's issue 106905), so try again then."""
-    try:
-        return ast.parse(source)
-    except SystemError:
-        if not retries:
-            raise
-    return _parse(source, retries - 1)
 
 
 def _asks_for_name(tree: ast.AST) -> bool:

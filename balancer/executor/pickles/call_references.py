@@ -6,15 +6,14 @@ from collections.abc import Container
 from types import ModuleType
 from typing import Any
 
-from balancer.executor.pickles.initializer_globals import is_own
 from balancer.executor.pickles.loaded_calls import handle_at, object_of_map
 from balancer.executor.pickles.pickled_calls import MapFunction
 from balancer.executor.pickles.pickling import (
     DEFINITIONS,
-    MAIN_NAMES,
     equals_only_itself,
     is_handle,
 )
+from balancer.system.own_modules import MAIN_NAMES, is_own, variables_of
 
 RELOADED = (
     "the module {!r} was reloaded, but the Executor's workers may still have its old code: make a "
@@ -40,9 +39,7 @@ class Imports:
 
 
 def _spec_of(module: Any) -> Any:
-    """Return a module's spec. ``getattr`` would make a lazy module load."""
-    is_module = issubclass(type(module), ModuleType)
-    return object.__getattribute__(module, "__dict__").get("__spec__") if is_module else None
+    return variables_of(module).get("__spec__")
 
 
 class References:

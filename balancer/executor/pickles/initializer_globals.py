@@ -11,16 +11,16 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from functools import lru_cache, partial
-from types import CodeType, FunctionType, MethodType, ModuleType, NoneType
+from importlib import import_module
+from types import CodeType, FunctionType, LazyImportType, MethodType, ModuleType, NoneType
 from typing import Any
 
 from balancer.executor.pickles.pickling import (
     DEFINITIONS,
-    MAIN_NAMES,
     CachedFunction,
     digest,
-    resolve_lazy_imports,
 )
+from balancer.system.own_modules import MAIN_NAMES, is_own
 
 Owner = str | type
 Key = tuple[Owner, str]
@@ -113,9 +113,7 @@ class InitializerGlobals:
         if is_own(module := module_of(function)):
             self.homes.setdefault(module, home := function.__globals__)
             # Otherwise the first use of a lazy import would look like an assignment.
-            used = {name: home[name] for name in globals_in(function.__code__) if name in home}
-            with suppress(ImportError):  # the function may never use it
-                resolve_lazy_imports(function, used)
+            run_lazy_imports(function)
             for step in _steps_on_globals(function.__code__):
                 if step.opname == "STORE_GLOBAL":
                     self._stored_by_code.add((module, step.argval))
@@ -146,11 +144,22 @@ def module_of(function: FunctionType) -> str:
     return "__main__" if name in MAIN_NAMES else name
 
 
-def is_own(module: str) -> bool:
-    """Return True unless the module is of the standard library or of an installed package."""
-    path = getattr(sys.modules.get(module), "__file__", None) or ""
-    is_library = "-packages/" in path or str(module).partition(".")[0] in sys.stdlib_module_names
-    return module in MAIN_NAMES or not (is_library or str(module).startswith("balancer."))
+def run_lazy_imports(function: FunctionType) -> None:
+    """Run the lazy imports that a function uses, as its first call might. One that fails stays
+    lazy."""
+    home, names = function.__globals__, {*names_in(function.__code__)}
+    for name in names & home.keys():
+        if type(home[name]) is LazyImportType and name in globals_in(function.__code__):
+            with suppress(Exception, SystemExit):
+                home[name] = home[name].resolve()
+    # After ``lazy import a.b``, the global ``a`` does not import ``a.b``.
+    packages = {home[name].__name__ for name in names if type(home.get(name)) is ModuleType}
+    for package in packages:
+        for module in sys.lazy_modules.copy():
+            inner = module.removeprefix(f"{package}.")
+            if inner != module and names.issuperset(inner.split(".")):
+                with suppress(Exception, SystemExit):
+                    import_module(module)
 
 
 def data_of(kind: type) -> dict[str, Any]:

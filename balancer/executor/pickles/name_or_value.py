@@ -5,10 +5,12 @@ from collections.abc import Mapping
 from functools import partial
 from types import MethodType
 from typing import Any, Never
+lazy from multiprocessing.connection import Connection
+
+lazy from joblib.externals.loky.backend import reduction as loky
 
 from balancer.executor.channel import Message
 from balancer.executor.pickles.pickling import (
-    MAIN_NAMES,
     PROTOCOL,
     NamePickler,
     Parts,
@@ -20,6 +22,8 @@ from balancer.executor.pickles.pickling import (
     parts_of,
     reducers_of_multiprocessing,
 )
+from balancer.system.own_modules import MAIN_NAMES
+lazy from balancer.executor.pickles.value_pickler import ValuePickler
 
 
 class Sender:
@@ -51,11 +55,11 @@ class Sender:
         if not self.is_for_joblib:
             try:
                 return parts_of(partial(self.by_name, references), value)
-            except (PickleError, AttributeError, TypeError):
+            except PickleError, AttributeError, TypeError:
                 if not has_cloudpickle():
                     raise
-        elif _loky().get_loky_pickler_name() not in ("cloudpickle", "pickle"):  # such as dill
-            return [[bytes(_loky().dumps(value, self.reducers))]]
+        elif loky.get_loky_pickler_name() not in ("cloudpickle", "pickle"):  # such as dill
+            return [[bytes(loky.dumps(value, self.reducers))]]
         return parts_of(partial(self.by_value, references), value)
 
     def by_name(self, references: Any, file: Any, take_buffer: Any) -> Any:
@@ -68,8 +72,6 @@ class Sender:
         return pickler
 
     def by_value(self, references: Any, file: Any, take_buffer: Any) -> Any:
-        from balancer.executor.pickles.value_pickler import ValuePickler
-
         return ValuePickler(file, take_buffer, self)
 
     def dispatch_table(self, of_pickler: Mapping[type, Any]) -> Reducers:
@@ -77,12 +79,10 @@ class Sender:
         if self.is_for_joblib:
             return {
                 **of_pickler,
-                **_loky()._dispatch_table,
+                **loky._dispatch_table,
                 MethodType: _reduce_method,
             } | self.reducers
         if self.is_remote:
-            from multiprocessing.connection import Connection  # a local worker does not need it
-
             # Leave out the reducers of multiprocessing. They pass file descriptors and shared
             # memory, for example for a PyTorch tensor, and neither can reach another machine.
             return {**of_pickler, Connection: _refuse_connection, **self.reducers}
@@ -106,14 +106,8 @@ def _reduce_method(method: MethodType) -> Any:
     """
     if isinstance(method.__self__, type) and not _is_importable(method.__self__):
         return MethodType, (method.__func__, method.__self__)
-    return _loky()._dispatch_table[MethodType](method)
+    return loky._dispatch_table[MethodType](method)
 
 
 def _is_importable(kind: type) -> bool:
     return kind.__module__ not in MAIN_NAMES and has_name(kind)
-
-
-def _loky() -> Any:
-    from joblib.externals.loky.backend import reduction
-
-    return reduction

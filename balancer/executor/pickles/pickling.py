@@ -7,7 +7,6 @@ Dask with ``Executor(on=…)``.
 
 import pickle
 import sys
-import types
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache, partial, reduce
@@ -15,9 +14,11 @@ from hashlib import sha256
 from importlib import import_module
 from importlib.util import find_spec
 from io import BytesIO
+from operator import getitem
 from types import (
     BuiltinMethodType,
     FunctionType,
+    LazyImportType,
     MethodType,
     ModuleType,
     SimpleNamespace,
@@ -26,7 +27,9 @@ from types import (
 from typing import Any
 
 from balancer.executor.channel import SMALL_BYTES, Message, SharedFile
+from balancer.system.own_modules import MAIN_NAMES
 from balancer.system.process.supported_python import assumption
+lazy from balancer.system.text.run_and_install_commands import how_to_install
 
 with assumption("multiprocessing has no ForkingPickler with a table of its reducers") as check:
     from multiprocessing.reduction import ForkingPickler
@@ -42,7 +45,6 @@ copied, because a process can have only a limited number of mappings."""
 plain_dumps, plain_loads = partial(pickle.dumps, protocol=PROTOCOL), pickle.loads
 """``pickle.dumps`` and ``pickle.loads`` without any of this module's additions. They are used for
 data that a Dask worker must load, because this package may not be installed there."""
-MAIN_NAMES = ("__main__", "__mp_main__")
 CachedFunction: type = type(cache(len))
 DEFINITIONS = (FunctionType, type, CachedFunction)
 """The types that pickle sends by name: functions, classes and cached functions."""
@@ -66,8 +68,6 @@ class NamePickler(ForkingPickler):
             return reduce_object(value, self.dispatch_table)
         name = value.__qualname__
         if "<" in name or (value.__module__ in MAIN_NAMES and not self.sender.is_known(value)):
-            from balancer.system.text.run_and_install_commands import how_to_install
-
             raise pickle.PicklingError(
                 f"workers cannot import {name!r}: define it at the top level of a module (in a "
                 "script, above  if __name__ == '__main__':), or install cloudpickle: "
@@ -159,13 +159,6 @@ def equals_only_itself(value: Any) -> bool:
     return bool(kind.__eq__ == object.__eq__)
 
 
-def resolve_lazy_imports(function: types.FunctionType, used_globals: dict[str, Any]) -> None:
-    """Import what a function would import at its first call. A lazy import cannot be pickled."""
-    for name, value in [*used_globals.items()]:
-        if type(value) is getattr(types, "LazyImportType", None):
-            function.__globals__[name] = used_globals[name] = value.resolve()
-
-
 def has_name(definition: Any) -> bool:
     """Return True if a function or class is found under its own name in its module."""
     with suppress(KeyError, AttributeError):
@@ -175,13 +168,17 @@ def has_name(definition: Any) -> bool:
 
 
 def reduce_object(value: Any, reducers: Reducers) -> Any:
-    """Tell pickle how to send exceptions, read-only arrays and the global random generators, unless
-    they have a reducer."""
+    """Tell pickle how to send exceptions, lazy imports, the script's sentinels, read-only arrays
+    and the global random generators, unless they have a reducer."""
     kind = type(value)
     if kind in reducers:
         return NotImplemented
     if issubclass(kind, BaseException):
         return _reduce_exception(value)
+    if kind is LazyImportType:
+        return getitem, ([_imported(value)], 0)
+    if kind is sentinel and _is_global_of_script(value):
+        return _sentinel_of_script, (value.__name__, repr(value))
     if kind.__name__ in ("Random", "RandomState"):
         for module in _GENERATORS:
             if value is _global_generator(module):
@@ -190,6 +187,33 @@ def reduce_object(value: Any, reducers: Reducers) -> Any:
         # Send a writable copy, because pickle protocol 5 would deliver the array read-only.
         return value.copy("K").__reduce_ex__(PROTOCOL)
     return NotImplemented
+
+
+def _imported(lazy_import: LazyImportType) -> Any:
+    """Return the object that a lazy import stands for. One that fails is refused, because only a
+    statement at the top of a module could create it again in the worker."""
+    try:
+        return lazy_import.resolve()
+    except (Exception, SystemExit) as error:
+        raise pickle.PicklingError(
+            f"a function that is sent by value needs {lazy_import!r}, which has failed "
+            f"({error!r}): if only some calls use that import, move it into the function"
+        ) from error
+
+
+def _is_global_of_script(marker: Any) -> bool:
+    main = vars(sys.modules["__main__"])
+    return marker.__module__ in MAIN_NAMES and main.get(marker.__name__) is marker
+
+
+def _sentinel_of_script(name: str, text: str) -> Any:
+    """Return the script's sentinel of this name. A worker that lacks it creates it, so that the
+    sentinel keeps its identity across calls, and as a result."""
+    main = vars(sys.modules["__main__"])
+    if type(main.get(name)) is not sentinel:
+        main[name] = sentinel(name, repr=text)
+        main[name].__module__ = "__main__"
+    return main[name]
 
 
 # --- random generators ----------------------------------------------------------------------------

@@ -8,23 +8,24 @@ import sys
 from functools import lru_cache, partial
 from operator import call
 from types import FunctionType, SimpleNamespace
-from typing import Any, ForwardRef, TypeVar
+from typing import Any, ForwardRef, TypeAliasType, TypeVar
 
 import cloudpickle
 
 from balancer.executor.pickles import pickling, worker_globals
+from balancer.executor.pickles.initializer_globals import run_lazy_imports
 from balancer.executor.pickles.pickling import (
     DEFINITIONS,
-    MAIN_NAMES,
     CachedFunction,
     Deferred,
     has_name,
 )
+from balancer.system.own_modules import MAIN_NAMES
 
 Reduced = tuple[Any, ...]
-_UNDEFINED = NameError, AttributeError
+_UNDEFINED = NameError, AttributeError, ImportError
 """What an annotation raises if it has a name or a submodule that is imported only under
-``TYPE_CHECKING``."""
+``TYPE_CHECKING``, or a lazy import that fails."""
 
 
 class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -48,11 +49,11 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
     def reducer_override(self, value: Any) -> Any:
         if self.references and (reduced := self.references.reduce(value, self.dispatch_table)):
             return reduced
-        if type(value).__name__ == "TypeAliasType":
+        if type(value) is TypeAliasType:
             return self._reduce_alias(value)
         if type(value) is ForwardRef and getattr(value, "__globals__", None):
-            # Since Python 3.14, the type of a dataclass's field may be such an undefined name. It
-            # refers to all globals of its module, which must not be sent with it.
+            # The type of a dataclass's field may be such an undefined name. It refers to all
+            # globals of its module, which must not be sent with it.
             return ForwardRef, (value.__forward_arg__,)
         if type(value) is TypeVar:
             try:
@@ -78,8 +79,13 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
             return reduced
         if not isinstance(value, FunctionType):
             return self._reduce_class(value, reduced)
-        pickling.resolve_lazy_imports(value, reduced[2][1]["__globals__"])
         return self._reduce_function(value, reduced)
+
+    def _dynamic_function_reduce(self, function: FunctionType) -> Any:
+        """cloudpickle calls this for a function that goes by value. It has the other process import
+        only those submodules that are loaded here."""
+        run_lazy_imports(function)
+        return super()._dynamic_function_reduce(function)
 
     def _reduce_alias(self, alias: Any) -> Any:
         """Return how to pickle the alias of a statement ``type X = ...``.
@@ -114,8 +120,7 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
 
 
 def _without_annotations(function: FunctionType) -> FunctionType:
-    """Return a copy of a function whose annotations cloudpickle cannot evaluate. Since Python 3.14,
-    they may have a name that is imported only under ``TYPE_CHECKING``."""
+    """Return a copy of a function whose annotations cloudpickle cannot evaluate."""
     copy = FunctionType(function.__code__, function.__globals__, closure=function.__closure__)
     for name in ("name", "qualname", "module", "doc", "defaults", "kwdefaults", "dict"):
         setattr(copy, f"__{name}__", getattr(function, f"__{name}__"))

@@ -19,16 +19,15 @@ from balancer.executor.pickles.initializer_globals import (
     Key,
     Owner,
     data_of,
-    is_own,
     module_of,
 )
 from balancer.executor.pickles.pickling import (
-    MAIN_NAMES,
     CachedFunction,
     digest,
     equals_only_itself,
     generator_of,
 )
+from balancer.system.own_modules import MAIN_NAMES, is_own
 
 BOTH = (
     "both the Executor's initializer and your program have changed the global {!r}, and no copy "
@@ -43,7 +42,7 @@ SAME_NUMBERS = (
     "numbers: make the generator in the function, or in the Executor's initializer"
 )
 
-arrived: list["Arrived"] = []
+arrived: list[Arrived] = []
 """The globals of the running call."""
 classes: WeakKeyDictionary[type, object] = WeakKeyDictionary()
 """The classes that came by value, each with the ``token`` of its latest arrival."""

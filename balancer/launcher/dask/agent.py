@@ -113,7 +113,7 @@ class Retirement:
     Dask waits for ``teardown`` before it closes the Dask worker.
     """
 
-    def __init__(self, agent: "Agent") -> None:
+    def __init__(self, agent: Agent) -> None:
         self._agent = agent
 
     async def teardown(self, worker: Any) -> None:

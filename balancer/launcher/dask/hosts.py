@@ -141,7 +141,7 @@ class SchedulerWatch:
         """Begin to poll the scheduler, until this process exits.
 
         The task is never cancelled, because it might not end: Dask's client can drop a
-        cancellation, and so can ``asyncio.wait_for`` on Python 3.11.
+        cancellation.
         """
         self._polling = asyncio.create_task(self._poll_and_reconnect())
 

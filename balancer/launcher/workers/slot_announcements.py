@@ -29,17 +29,12 @@ class SlotAnnouncements:
     def __init__(self, slot: SlotIdentity, context: LauncherContext) -> None:
         self._slot = slot
         self._context = context
-        self._is_removed_until_boot = False
-
-    @property
-    def is_removed_until_boot(self) -> bool:
+        self.is_removed_until_boot = False
         """True if the balancer must let no request wait for this slot until one of the slot's
-        processes has loaded its handler.
-        """
-        return self._is_removed_until_boot
+        processes has loaded its handler."""
 
     def add(self) -> None:
-        self._is_removed_until_boot = False
+        self.is_removed_until_boot = False
         slot = self._slot
         self._context.send_to_balancer({"op": "add", "slot": slot.name, "pool": slot.pool})
 
@@ -52,15 +47,15 @@ class SlotAnnouncements:
         """Tell the balancer to expect no worker, although the slot keeps trying to start one. Do
         nothing if the balancer has been told already.
         """
-        if not self._is_removed_until_boot:
-            self._is_removed_until_boot = True
+        if not self.is_removed_until_boot:
+            self.is_removed_until_boot = True
             self.remove(keeps_trying=True)
 
     def keep_removed(self) -> None:
         """Remember that no worker is expected in this slot, so that a new balancer can be told.
         Send nothing, because the running balancer knows it already.
         """
-        self._is_removed_until_boot = True
+        self.is_removed_until_boot = True
 
     def retire(self) -> None:
         self._context.send_to_balancer({"op": "retire", "slot": self._slot.name})
@@ -75,7 +70,7 @@ class SlotAnnouncements:
         worker and asks for one. ``is_free`` is False while the slot's previous process is still
         exiting.
         """
-        self._is_removed_until_boot = False
+        self.is_removed_until_boot = False
         slot = self._slot
         self._context.send_to_balancer(
             {"op": "spare", "slot": slot.name, "pool": slot.pool, "is_free": is_free}

@@ -118,7 +118,7 @@ def encode_message(message: Mapping[str, object]) -> bytes:
 def decode_message(line: bytes | bytearray) -> Message | None:
     try:
         message = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return message if isinstance(message, dict) and isinstance(message.get("op"), str) else None
 

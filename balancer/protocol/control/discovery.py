@@ -8,6 +8,7 @@ import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
+lazy import pwd
 
 from balancer.protocol.control.runtime_directory import CONTROL, path_of, usual_parents
 
@@ -84,8 +85,6 @@ def hidden_directory_of(name: str) -> Path | None:
 def user_name(uid: int) -> str:
     """Return the name of the user with this id. For a user without a name, return ``#UID``, a form
     that sudo accepts."""
-    import pwd
-
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:

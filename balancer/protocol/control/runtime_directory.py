@@ -89,7 +89,7 @@ class RuntimeDirectory:
                 with contextlib.suppress(OSError):
                     self._link_directory = RuntimeDirectory(name, is_embedded=is_embedded)
                 self._restore_link()
-        except (NameTaken, OSError):
+        except NameTaken, OSError:
             self.close()
             raise
 

@@ -33,7 +33,7 @@ class ByteStream:
         self._update_events()
 
     @classmethod
-    def connect(cls, path: str, selector: BaseSelector) -> "ByteStream":
+    def connect(cls, path: str, selector: BaseSelector) -> ByteStream:
         """Connect to a Unix socket. Raise OSError if that is not possible at once."""
         connection = socket.socket(socket.AF_UNIX)
         connection.setblocking(False)

@@ -79,6 +79,6 @@ def queued_bytes(descriptor: int) -> int | None:
                 return copy.getsockopt(socket.SOL_SOCKET, _SO_NWRITE)
         queued = fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4))
     # ValueError is raised for -1, the descriptor of a closed socket.
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return int.from_bytes(queued, sys.byteorder)

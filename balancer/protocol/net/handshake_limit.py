@@ -5,12 +5,9 @@ thread and under asyncio.
 """
 
 from collections import Counter
-from typing import Generic, TypeVar
-
-Handshake = TypeVar("Handshake")
 
 
-class HandshakeLimit(Generic[Handshake]):
+class HandshakeLimit[Handshake]:
     """Tracks a server's unfinished handshakes, and chooses which of them to end when there are too
     many."""
 

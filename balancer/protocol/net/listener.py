@@ -54,7 +54,7 @@ class Acceptor:
 
     def __init__(
         self,
-        listener: "Listener",
+        listener: Listener,
         selector: selectors.BaseSelector,
         after: Callable[[float, Callable[[], None]], object],
         *,

@@ -47,7 +47,7 @@ def _is_in_source_range(port: int) -> bool:
     try:
         with open(_RANGE_FILE, "rb", buffering=0) as file:
             first, last = map(int, file.read().split())
-    except (FileNotFoundError, PermissionError):  # not Linux, or a sandbox hides the file
+    except FileNotFoundError, PermissionError:  # not Linux, or a sandbox hides the file
         return False
     return first <= port <= last
 

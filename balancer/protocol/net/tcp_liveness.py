@@ -34,7 +34,7 @@ def has_counters() -> bool:
             socket.create_connection(listener.getsockname(), timeout=1) as connection,
         ):
             return _read(connection)[0] > 0  # even the handshake's SYN counts as an acked byte
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return False
 
 

@@ -117,6 +117,10 @@ class Monitor:
     def fileno(self) -> int:
         return int(self._pair.fileno())
 
+    def has_news(self) -> bool:
+        """Return True if libzmq has reported a socket event, such as a disconnect, not yet read."""
+        return has_message(self._pair)
+
     def read(self) -> Iterator[tuple[int, int]]:
         """Yield the socket's new events. Each is a pair of the event's type and its value, which is
         a file descriptor or an error number."""

@@ -13,7 +13,7 @@ from balancer.protocol.values.registry import by_class
 
 TOO_DEEP = "the value is nested too deeply, or contains itself; send a flat list"
 LEVELS_MAX = 1100
-"""More levels of nesting than any version of msgpack can pack."""
+"""More levels of nesting than msgpack can pack."""
 PARTS_MAX = 128
 """The most items of one container that ``seems_endless`` examines."""
 CONTAINERS_MAX = 32

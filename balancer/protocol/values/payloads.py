@@ -6,20 +6,21 @@ types of msgpack.
 
 from typing import Any
 
-from balancer.protocol.values.call_payloads import ArgumentList, ExactCall
+from balancer.protocol.values.call_payloads import ArgumentList, ExactCall, Words
 from balancer.protocol.values.writer import PlainWriter, Writer
 from balancer.protocol.wire.encoding import Blob, decode_payload
 from balancer.protocol.wire.payloads import (
     ARGUMENTS,
     CALL,
     TAGGED,
+    WORDS,
     flags_of,
     is_marked,
     split,
     view_of,
 )
 
-_FLAGS: dict[type, int] = {ArgumentList: ARGUMENTS, ExactCall: CALL}
+_FLAGS: dict[type, int] = {ArgumentList: ARGUMENTS, ExactCall: CALL, Words: CALL | WORDS}
 
 
 def pack_value(value: Any, is_request: bool = False) -> bytes:
@@ -38,8 +39,8 @@ def pack_plain(value: Any) -> bytes:
 
 
 def unpack_value(payload: Blob | memoryview, is_request: bool = False, models: Any = None) -> Any:
-    """Return the value of a payload, or raise WireError. ``models`` is the ``Models`` of a handler
-    that validates its requests."""
+    """Return the value of a payload, or raise WireError. ``models`` rebuilds the objects of the
+    classes that a handler's annotations name."""
     if not is_marked(payload):
         return decode_payload(payload)
     packed, memory = split(view_of(payload))

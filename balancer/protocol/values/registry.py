@@ -2,11 +2,9 @@
 
 from collections.abc import Callable
 from enum import Enum
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgpack import ExtType, Timestamp
-
-Value = TypeVar("Value")
 
 BUILT_IN = (int, float, str, bytes, bytearray, list, tuple, dict)
 NATIVE = frozenset({*BUILT_IN, bool, type(None), memoryview, ExtType, Timestamp} - {tuple})
@@ -31,7 +29,7 @@ encodes_built_in = False
 even for the plain form."""
 
 
-def register_type(
+def register_type[Value](
     cls: type[Value],
     encode: Callable[[Value], Any] | None = None,
     decode: Callable[[Any], Value] | None = None,

@@ -44,7 +44,7 @@ class Writer:
 
     def new_packer(self) -> Any:
         is_strict = not self.is_plain or registry.encodes_built_in
-        return Packer(default=self._convert, strict_types=is_strict)
+        return Packer(default=self.convert, strict_types=is_strict)
 
     def pack(self, value: Any, packer: Any = None) -> bytes:
         """Return the msgpack of a value, or raise Unsendable."""
@@ -76,7 +76,8 @@ class Writer:
 
         return kind_of(cls)
 
-    def _convert(self, value: Any) -> Any:
+    def convert(self, value: Any) -> Any:
+        """Return what msgpack packs in place of a value whose type it lacks."""
         if type(value) is tuple:
             self.flags = TAGGED
             return [_TUPLE, *value]
@@ -86,7 +87,7 @@ class Writer:
             return [tag, *write(value, self)]
         # msgpack does not ask again about what it gets here.
         value = write(value, self)
-        return value if type(value) in NATIVE else self._convert(value)
+        return value if type(value) in NATIVE else self.convert(value)
 
     def memory(self, array: Any) -> Any:
         """Return what stands for the bytes of a NumPy array. Large ones follow the msgpack."""
@@ -124,7 +125,7 @@ class PlainWriter(Writer, Budget):
         buffers, self._buffers = self._buffers, []
         return b"".join(chain(*zip(pieces, [*buffers, b""], strict=True)))
 
-    def _convert(self, value: Any) -> Any:
+    def convert(self, value: Any) -> Any:
         if isinstance(value, Packable):
             self._buffers.append(value.pack(self))
             self._gap = self._gap or os.urandom(16)
@@ -135,4 +136,4 @@ class PlainWriter(Writer, Budget):
             value = plain(self, *value)
         if type(value) is tuple:
             return [*value]
-        return value if type(value) in NATIVE else self._convert(value)
+        return value if type(value) in NATIVE else self.convert(value)

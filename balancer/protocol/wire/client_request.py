@@ -21,14 +21,11 @@ from balancer.protocol.wire.trace_context import parent_in
 from balancer.system.text.printable_text import quoted
 from balancer.system.text.similar_names import intended_name
 
-VERSION = 2
-"""The newest version of the protocol. It differs from 1 only in the format of marked payloads,
-so the Python clients send it to be refused by a balancer that would misread those."""
 ID_LENGTH_MAX = 255
 FRAMES_MAX = ENVELOPE_FRAMES_MAX + 1 + 2
 """The most frames of a valid request: the envelope, the empty frame, the header and the payload."""
 
-ClientRequestId = bytes | str | None
+ClientRequestId = bytes | str | int | None
 
 
 @record
@@ -175,8 +172,8 @@ _latest = _LatestHeader()
 
 
 def _decode_header(fields: Mapping[str, Any]) -> Header:
-    if not 1 <= read_field(fields, "v", int, VERSION) <= VERSION:
-        raise WireError(f"the protocol version 'v' must be 1 or {VERSION}")
+    if read_field(fields, "v", int, 1) not in (1, 2):
+        raise WireError("the protocol version 'v' must be 1 or 2")
     if not fields.keys() <= KNOWN_KEYS:
         _refuse_unknown_keys(fields)
     priority = read_field(fields, "priority", int, 1)
@@ -215,18 +212,18 @@ def _refuse_unknown_keys(fields: Mapping[str, Any]) -> None:
             raise WireError(f"there is no key {quoted(key)}; {fix}")
 
 
-def _id(fields: Mapping[str, Any]) -> ClientRequestId:
-    value = fields.get("id")
-    if value is not None and (type(value) not in (bytes, str) or len(value) > ID_LENGTH_MAX):
-        raise WireError(f"'id' must be bytes or str, with a length of at most {ID_LENGTH_MAX}")
+def _id(fields: Mapping[str, Any], name: str = "id") -> ClientRequestId:
+    value: ClientRequestId = fields.get(name)
+    is_short = isinstance(value, bytes | str) and len(value) <= ID_LENGTH_MAX
+    if not (value is None or is_short or type(value) is int):
+        kinds = f"an integer, or bytes or str with a length of at most {ID_LENGTH_MAX}"
+        raise WireError(f"{name!r} must be {kinds}")
     return value
 
 
 def _item_of(fields: Mapping[str, Any]) -> bytes | None:
-    value = fields.get("item_of")
-    if value is not None and (type(value) not in (bytes, str) or len(value) > ID_LENGTH_MAX):
-        raise WireError(f"'item_of' must be bytes or str, with a length of at most {ID_LENGTH_MAX}")
-    return value.encode() if isinstance(value, str) else value
+    value = _id(fields, "item_of")
+    return value if value is None or isinstance(value, bytes) else str(value).encode()
 
 
 def _outer(fields: Mapping[str, Any]) -> str | None:
@@ -258,4 +255,4 @@ def encode_header(**header: Any) -> bytes:
     # A string such as the session key (``key``) may contain a lone surrogate, as when an emoji was
     # cut in half. UTF-8 cannot encode that, so send a backslash escape instead. The key only serves
     # to choose a worker, and the escaped key does that just as well.
-    return bytes(msgpack.packb({"v": VERSION, **fields}, unicode_errors="backslashreplace"))
+    return bytes(msgpack.packb(fields, unicode_errors="backslashreplace"))

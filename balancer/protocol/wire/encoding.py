@@ -88,7 +88,7 @@ def unreadable(error: Exception, payload: Blob | memoryview) -> WireError:
     if isinstance(error, UnicodeDecodeError):
         try:
             return WireError(find_problem(_decode_any_text(payload), _text_problem) or _NOT_UTF_8)
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             # The payload has other faults besides invalid UTF-8, so use the general message.
             pass
     if isinstance(error, msgpack.StackError | RecursionError):
@@ -130,7 +130,7 @@ def decode_result(payload: memoryview) -> Any:
     except WireError as error:
         try:
             return _bad_text_as_bytes(_decode_any_text(payload))
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             raise error from None
 
 
@@ -194,6 +194,14 @@ def decode_map(frame: Blob, bytes_max: int = HEADER_BYTES_MAX) -> dict[str, Any]
     if type(fields) is not dict:
         raise WireError("not a msgpack map")
     return fields
+
+
+def map_or_empty(frame: Blob, bytes_max: int = HEADER_BYTES_MAX) -> dict[str, Any]:
+    """Decode a message header as ``decode_map`` does, but return no fields if it is invalid."""
+    try:
+        return decode_map(frame, bytes_max)
+    except WireError:
+        return {}
 
 
 def read_field(fields: Mapping[str, Any], name: str, kind: type, default: Any) -> Any:

@@ -45,11 +45,11 @@ With a *"wait" question*, a worker asks whether the client of a request is still
 """
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgpack
 
-from balancer.protocol.wire.encoding import Blob, WireError, decode_map
+from balancer.protocol.wire.encoding import Blob, map_or_empty
 from balancer.protocol.wire.payloads import OFFER
 from balancer.protocol.wire.size_limits import HEADER_BYTES_MAX, LANES_MAX, PONG_BYTES_MAX
 
@@ -110,7 +110,7 @@ def encode_notice(notice: Notice) -> list[bytes]:
 
 def decode_notice(frames: Sequence[Blob]) -> Notice:
     """Decode a worker's message in lane 0. One that is invalid has an empty ``op``."""
-    fields = _fields(frames)
+    fields = map_or_empty(frames[0], PONG_BYTES_MAX)
     op = fields.get("op")
     lane = fields.get("lane")
     return Notice(op if isinstance(op, str) else "", lane if type(lane) is int else 0)
@@ -125,12 +125,5 @@ def encode_pong(lanes: int) -> bytes:
 
 def lanes_in_pong(frames: Sequence[Blob]) -> int:
     """Return how many lanes a worker offers; 1 if it names no valid number."""
-    lanes = _fields(frames).get("lanes")
+    lanes = map_or_empty(frames[0], PONG_BYTES_MAX).get("lanes")
     return lanes if type(lanes) is int and 1 <= lanes <= LANES_MAX else 1
-
-
-def _fields(frames: Sequence[Blob]) -> dict[str, Any]:
-    try:
-        return dict(decode_map(frames[0], PONG_BYTES_MAX))
-    except WireError:
-        return {}

@@ -8,11 +8,11 @@ only if the supervisor has announced in its ZeroMQ handshake that it accepts ord
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgpack
 
-from balancer.protocol.wire.encoding import Blob, WireError, decode_map
+from balancer.protocol.wire.encoding import Blob, map_or_empty
 from balancer.protocol.wire.worker_messages import encode_error
 from balancer.system.text.error_words import WORKER_STOPS
 
@@ -59,19 +59,13 @@ class Answer(NamedTuple):
     hexadecimal (``zmtp/exit_question.py``), a space, and the line of the user's code."""
 
 
-_Message = TypeVar("_Message", Order, Answer)
-
-
 def encode(message: Order | Answer) -> list[bytes]:
     return [HEADER, msgpack.packb(message._asdict())]
 
 
-def decode(kind: type[_Message], frames: Sequence[Blob]) -> _Message:
+def decode[Message: (Order, Answer)](kind: type[Message], frames: Sequence[Blob]) -> Message:
     """Decode an order or an answer. A field that is missing or invalid gets its default."""
-    try:
-        fields = decode_map(frames[-1])
-    except WireError:
-        fields = {}
+    fields = map_or_empty(frames[-1])
     defaults = kind._field_defaults
     return kind(
         **{k: v for k, v in fields.items() if k in defaults and type(v) is type(defaults[k])}

@@ -12,7 +12,7 @@ from typing import Any
 import msgpack
 
 from balancer.protocol.wire.encoding import LARGE_BYTES, Blob, WireError, decode_map, to_duration_s
-from balancer.protocol.wire.payloads import OFFER, OTHER_VERSION
+from balancer.protocol.wire.payloads import OFFER
 from balancer.protocol.wire.size_limits import (
     BATCH_ENTRY_BYTES_MAX,
     BATCH_MAX,
@@ -86,8 +86,7 @@ _new_tuple = tuple.__new__
 _NIL = msgpack.packb(None)
 _BIN_32 = b"\xc6"
 _TYPES_ARE_LOST = (
-    "the balancer has removed the request's Python types: set probe = true for this worker's pool, "
-    f"and {OTHER_VERSION}"
+    "the balancer has removed the request's Python types: set probe = true for this worker's pool"
 )
 
 
@@ -240,7 +239,8 @@ def decode_batch(frames: Sequence[Blob]) -> list[Task]:
     traces = _for_each(fields.get("traces", [None] * count), count)
     plain = _for_each(fields.get("plain", [False] * count), count)
     keeps_empty = repeat(fields.get("on_empty") == "answer")
-    tasks = [*map(_read_task, payloads, entries, routes, declined, traces, plain, keeps_empty)]
+    # ``strict=False`` would cost 0.1 µs for each message.
+    tasks = [*map(_read_task, payloads, entries, routes, declined, traces, plain, keeps_empty)]  # noqa: B912
     if (limit_s := to_duration_s(fields.get("move_on_ms"), "move_on_ms")) is None:
         return tasks
     return [one._replace(remaining_s=min(one.remaining_s or 0.0, limit_s)) for one in tasks]
@@ -451,7 +451,7 @@ def time_limit_s(frames: Sequence[Blob]) -> float:
         if "batch" in fields:
             return float(max([entry[2] for entry in fields["batch"]]) / 1000)
         return float(fields["remaining_ms"] / 1000)
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         if fields.get("idle") is True:
             # This ping asks about background work, which may itself delay the answer.
             return math.inf

@@ -12,7 +12,6 @@ import msgpack
 
 from balancer.protocol.fast_dataclass import record
 from balancer.protocol.vocabulary import (
-    ANSWER,
     CHUNK_STATUS,
     END_STATUS,
     BadRequestReply,
@@ -22,7 +21,7 @@ from balancer.protocol.vocabulary import (
     TurnedAway,
     WorkerReply,
 )
-from balancer.protocol.wire.encoding import Blob, WireError, decode_map, read_field
+from balancer.protocol.wire.encoding import Blob, WireError, decode_map, map_or_empty, read_field
 from balancer.protocol.wire.payloads import is_marked, split, view_of
 from balancer.protocol.wire.size_limits import (
     EXCEPTION_BYTES_MAX,
@@ -75,7 +74,7 @@ def decode_worker_reply(
         reply = decode_worker_reply(frames, len(value), is_trusted)
         return reply if _fits(reply, value, max_body_bytes) else _too_large(len(value))
     if is_trusted and len(frames) == 1 and value and type(value) is bytes:
-        return WorkerReply(ANSWER, 200, value)
+        return WorkerReply(Outcome.ANSWER, 200, value)
     try:
         if len(frames) == 1:
             return _read_value(value, is_trusted)
@@ -145,10 +144,7 @@ def _fits(reply: WorkerReply, value: Blob, max_body_bytes: int) -> bool:
 
 def decode_took_s(frames: Sequence[Blob]) -> float | None:
     """Return how long the handler took according to a worker's reply, or None."""
-    try:
-        return _took_s(decode_map(frames[0]))
-    except WireError:
-        return None
+    return _took_s(map_or_empty(frames[0]))
 
 
 def is_marked_as_last(frames: Sequence[Blob]) -> bool:
@@ -156,10 +152,7 @@ def is_marked_as_last(frames: Sequence[Blob]) -> bool:
     header = frames[0]
     if len(frames) == 1 or (isinstance(header, bytes) and b"last" not in header):
         return False
-    try:
-        return decode_map(header, batch_header_bytes_max(len(frames) - 1)).get("last") is True
-    except WireError:
-        return False
+    return map_or_empty(header, batch_header_bytes_max(len(frames) - 1)).get("last") is True
 
 
 def _took_s(fields: Mapping[str, Any]) -> float | None:
@@ -177,7 +170,7 @@ def _read_batch(
     if type(entries) is int and entries == count:  # isinstance would accept True as an int
         if is_trusted and all(values):
             return [
-                WorkerReply(ANSWER, 200, value if type(value) is bytes else view_of(value))
+                WorkerReply(Outcome.ANSWER, 200, value if type(value) is bytes else view_of(value))
                 for value in values
             ]
         return [_read_value(value, is_trusted) for value in values]
@@ -273,6 +266,6 @@ def _is_msgpack(value: bytes | memoryview) -> bool:
     unpacker.feed(value)
     try:
         unpacker.skip()
-    except (ValueError, msgpack.OutOfData, msgpack.StackError):
+    except ValueError, msgpack.OutOfData, msgpack.StackError:
         return False
     return bool(unpacker.tell() == 1 + len(value))

@@ -23,8 +23,8 @@ from balancer.protocol.vocabulary import Reason, RequestId, StreamId
 from balancer.protocol.wire.client_request import ID_LENGTH_MAX
 from balancer.protocol.wire.encoding import Blob, WireError, decode_map
 from balancer.protocol.wire.request_names import number_in
-from balancer.router.clients import reply_encoding
 from balancer.router.clients.open_requests import ClientRequest, once_id_digest
+from balancer.router.clients.reply_encoding import encode_refusal, encode_welcome
 from balancer.router.core import actions as act
 from balancer.router.core import events as ev
 
@@ -38,6 +38,7 @@ class ControlMessages:
         open_requests: dict[RequestId, ClientRequest],
         boot: str,
         is_ready: Callable[[], bool],
+        has_name: Callable[[str], bool | None],
     ) -> None:
         """Create the handler of control messages. It answers a client's greeting with
         ``cluster_run_id``, and adds requests for streamed results to ``open_requests``."""
@@ -45,6 +46,7 @@ class ControlMessages:
         """The events for the core from messages that the balancer also answers at once, such as a
         cancellation. The caller of ``handle`` takes them and clears the list."""
         self._is_ready = is_ready
+        self._has_name = has_name
         self._cluster_run_id = cluster_run_id
         self._open_requests = open_requests
         self._boot = boot
@@ -59,7 +61,7 @@ class ControlMessages:
             return self._handle(request, hello, frames, limits)
         except WireError as error:
             refusal = act.Refuse(request, Reason.MALFORMED, detail=str(error))
-            return None, reply_encoding.encode_refusal(refusal, hello.header.id)
+            return None, encode_refusal(refusal, hello.header.id)
 
     def _handle(
         self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
@@ -94,10 +96,11 @@ class ControlMessages:
         if fields.get("recall") is True and is_direct and not is_ready:
             self.events.append(ev.RequestsRecalled(hello.client.id))
         if fields.get("goodbye") is True and is_direct:
-            refusal = reply_encoding.encode_refusal(act.Refuse(request, Reason.DRAINING), None)
+            refusal = encode_refusal(act.Refuse(request, Reason.DRAINING), None)
             hello.client.goodbye = hello.envelope, refusal
-        facts = limits.max_body_bytes, limits.deadline_s, is_ready, limits.deadline_max_s
-        welcome = reply_encoding.encode_welcome(self._cluster_run_id, hello.header.id, *facts)
+        header = hello.header
+        asked = {} if header.route is None else {"serves": self._has_name(header.route)}
+        welcome = encode_welcome(self._cluster_run_id, header.id, limits, is_ready, **asked)
         return None, welcome
 
     def _begin_stream(

@@ -62,11 +62,12 @@ class Frontend:
         request_name: Callable[[int], str] = lambda _: "",
         boot: str = "",
         is_ready: Callable[[], bool] = lambda: True,
+        has_name: Callable[[str], bool | None] = lambda name: False,
     ) -> None:
         """Prepare to accept clients; ``bind`` starts that.
 
-        ``cluster_run_id`` and the result of ``is_ready`` are sent in the answer to a client's
-        greeting. ``log_refusal`` gets a line for the log about a client's mistake.
+        ``cluster_run_id`` and the results of ``is_ready`` and ``has_name`` are sent in the answer
+        to a client's greeting. ``log_refusal`` gets a line for the log about a client's mistake.
         ``request_name`` returns the name of a request in the log, which error replies include. Each
         such name begins with ``boot``, the id of this balancer process. ``Router`` explains
         the other arguments.
@@ -100,7 +101,7 @@ class Frontend:
         its next request first. A method would add a call to every request."""
 
         self.recent = RecentRequests(self.open_requests)
-        self.control = ControlMessages(cluster_run_id, self.open_requests, boot, is_ready)
+        self.control = ControlMessages(cluster_run_id, self.open_requests, boot, is_ready, has_name)
         self._refusal_log = RefusalLog(log_refusal)
         self.router: Router = Router(
             selector,

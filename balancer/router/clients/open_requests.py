@@ -37,5 +37,6 @@ def once_id_digest(header: Header) -> bytes | None:
     memory for many ids does not depend on their length."""
     if not header.once or header.id is None:
         return None
-    kind, id = (b"s", header.id.encode()) if isinstance(header.id, str) else (b"b", header.id)
+    kind = b"b" if isinstance(header.id, bytes) else b"s" if isinstance(header.id, str) else b"i"
+    id = header.id if isinstance(header.id, bytes) else str(header.id).encode()
     return blake2b(kind + id, digest_size=ONCE_ID_DIGEST_BYTES).digest()

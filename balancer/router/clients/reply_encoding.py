@@ -7,6 +7,7 @@ from typing import Any
 
 import msgpack
 
+from balancer.protocol.default_limits import Limits
 from balancer.protocol.vocabulary import (
     STATUS,
     BadRequestReply,
@@ -16,7 +17,7 @@ from balancer.protocol.vocabulary import (
     WorkerReply,
 )
 from balancer.protocol.wire.client_request import ClientRequestId
-from balancer.protocol.wire.payloads import MARK, OFFER, length_of
+from balancer.protocol.wire.payloads import MARK, OFFER
 from balancer.protocol.wire.worker_reply import HandlerRaised
 from balancer.router.core.actions import Refuse
 from balancer.router.core.requests.error_texts import ERRORS, UNREAD_ERROR
@@ -93,8 +94,9 @@ def encode_refusal(refuse: Refuse, id: ClientRequestId, request_name: str = "") 
         "attempts": refuse.attempts,
         **_tried(refuse.tried),
         "may_have_run": refuse.may_have_run,
-        **_request(request_name),
     }
+    if request_name:
+        fields["request"] = request_name
     if refuse.retry_after_s is not None:
         fields["retry_after_ms"] = math.ceil(refuse.retry_after_s * 1000)
     if id is not None:
@@ -121,54 +123,20 @@ def encode_unread(
     return bytes(msgpack.packb(fields))
 
 
-def shorten(answer: bytes) -> bytes:
-    """Return the 507 error that replaces this encoded reply, because its client reads too
-    slowly."""
-    if answer[0] == MARK:
-        answer = answer[length_of(memoryview(answer)) :]
-    unpacker = msgpack.Unpacker(max_buffer_size=len(answer), strict_map_key=False)
-    unpacker.feed(answer)
-    fields: dict[str, Any] = {}
-    for _ in range(unpacker.read_map_header()):
-        name = unpacker.unpack()
-        if name == "body":
-            try:
-                unpacker.skip()
-            except msgpack.StackError:
-                # The body is nested too deeply to skip: msgpack can pack a value that is one level
-                # deeper than it can read. The fields after the body cannot be read then, so send
-                # the error without the worker's name and the request's id.
-                return encode_unread("", 1, None)
-        else:
-            fields[name] = unpacker.unpack()
-    may_have_run = fields["status"] < 300 or fields["may_have_run"]
-    return encode_unread(
-        fields.get("worker", ""), fields["attempts"], fields.get("id"), may_have_run=may_have_run
-    )
-
-
 def encode_welcome(
-    cluster_run_id: str,
-    id: ClientRequestId,
-    max_body_bytes: int | None = None,
-    deadline_s: float | None = None,
-    is_ready: bool = True,
-    deadline_max_s: float | None = None,
+    cluster_run_id: str, id: ClientRequestId, limits: Limits, is_ready: bool, **more: Any
 ) -> bytes:
     """Encode what the balancer tells a client that connects: the id of this run of the cluster, the
     size limit for requests, the total time for calls without a timeout, whether the cluster is
     ready, and the longest time for any call. The field ``items`` tells the client that it may use
     the header field ``item_of``, which makes a request's timeout start only when a worker begins
-    the request."""
-    body: dict[str, Any] = {"life": cluster_run_id, "items": True, **OFFER}
+    the request. ``more`` are further fields."""
+    body: dict[str, Any] = {"life": cluster_run_id, "items": True, **OFFER, **more}
     if not is_ready:
         body["ready"] = False
-    if max_body_bytes is not None:
-        body["max_body"] = max_body_bytes
-    if deadline_s is not None:
-        body["deadline_ms"] = int(min(deadline_s, _DEADLINE_MAX_S) * 1000)
-    if deadline_max_s is not None:
-        body["deadline_max_ms"] = int(min(deadline_max_s, _DEADLINE_MAX_S) * 1000)
+    body["max_body"] = limits.max_body_bytes
+    body["deadline_ms"] = int(min(limits.deadline_s, _DEADLINE_MAX_S) * 1000)
+    body["deadline_max_ms"] = int(min(limits.deadline_max_s, _DEADLINE_MAX_S) * 1000)
     fields: dict[str, Any] = {"status": 200, "body": body}
     if id is not None:
         fields["id"] = id
@@ -178,10 +146,6 @@ def encode_welcome(
 _DEADLINE_MAX_S = 1e9
 """The longest deadline that a client is told. In milliseconds, a much longer one would not fit into
 a msgpack integer."""
-
-
-def _request(name: str) -> dict[str, str]:
-    return {"request": name} if name else {}
 
 
 def _sticky(sticky: Sticky | None) -> dict[str, str]:

@@ -70,13 +70,13 @@ class Router:
         self.context = context = zmq.Context()
         """A context of its own gives the socket its own I/O thread. So a flood or the encryption of
         clients does not delay the messages and heartbeats of workers."""
-        self._socket = _open_socket(context, max_body_bytes)
+        self.socket = _open_socket(context, max_body_bytes)
         # The C functions, without pyzmq's wrappers: see ``protocol/net/zmq_socket.py``.
-        self._receive: Callable[..., Any] = MethodType(Socket.recv, self._socket)
-        self._send: Callable[..., Any] = MethodType(Socket.send, self._socket)
-        self._poll_items = [(self._socket, int(zmq.POLLIN))]
+        self._receive: Callable[..., Any] = MethodType(Socket.recv, self.socket)
+        self._send: Callable[..., Any] = MethodType(Socket.send, self.socket)
+        self._poll_items = [(self.socket, int(zmq.POLLIN))]
         self._listener: Listener | None = None
-        self._connections = Connections(context, self._socket, connections_max, on_full, self._end)
+        self._connections = Connections(context, self.socket, connections_max, on_full, self._end)
         self.clients: dict[bytes, ConnectedClient] = {}
         """The clients by their routing ids."""
         self._leaving: dict[ConnectedClient, None] = {}
@@ -88,7 +88,7 @@ class Router:
         self.is_readable = False
         """True if ``read`` may find something."""
         self._may_have_lost_signal = True
-        selector.register_low_priority(self._socket.fileno(), selectors.EVENT_READ, self._on_signal)
+        selector.register_low_priority(self.socket.fileno(), selectors.EVENT_READ, self._on_signal)
         selector.register(self._connections, selectors.EVENT_READ, self._on_connection_event)
 
     # --- listening --------------------------------------------------------------------------------
@@ -106,24 +106,19 @@ class Router:
         assert self._listener is not None
         return self._listener.address
 
-    @property
-    def socket(self) -> zmq.Socket[bytes]:
-        """The socket, for setting the options of the next endpoint."""
-        return self._socket
-
     def accept_from(self, listener: Listener) -> None:
         """Give libzmq a socket that listens already. Its own ``bind`` would take the path of a Unix
         socket away from a running cluster, and could not set the file's mode."""
         self._connections.read_events()  # ``bind`` waits while libzmq waits to report an event
-        self._socket.setsockopt(zmq.USE_FD, os.dup(listener.fileno()))
-        self._socket.bind(listener.address)
-        self._socket.setsockopt(zmq.USE_FD, -1)
+        self.socket.setsockopt(zmq.USE_FD, os.dup(listener.fileno()))
+        self.socket.bind(listener.address)
+        self.socket.setsockopt(zmq.USE_FD, -1)
         self._may_have_lost_signal = True
 
     def unbind(self, listener: Listener) -> None:
         """Undo ``accept_from``. libzmq ends the listener's connections, and does not report it."""
         with suppress(zmq.ZMQError):  # ``accept_from`` may have failed
-            self._socket.unbind(listener.address)
+            self.socket.unbind(listener.address)
         self._may_have_lost_signal = True
 
     def _keep_path(self, listener: Listener) -> None:
@@ -232,7 +227,7 @@ class Router:
     def _guard_names(self, guards: bool) -> None:
         if guards != self._guards_names:
             self._guards_names = guards
-            self._socket.router_handover = not guards
+            self.socket.router_handover = not guards
 
     # --- leaving ----------------------------------------------------------------------------------
 
@@ -268,7 +263,7 @@ class Router:
     def close(self) -> None:
         """Stop listening, and close the socket. Wait at most LINGER_S for unsent replies."""
         self._connections.close()
-        self._socket.close()
+        self.socket.close()
         if self._listener is not None:
             self._listener.close()
         self.context.term()

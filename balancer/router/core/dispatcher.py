@@ -276,6 +276,10 @@ class Dispatcher:
         """Return the pools that serve this route, those that match it most closely first."""
         return self._requests.routes.serving(route)
 
+    def has_name(self, name: str) -> bool | None:
+        """Return whether the cluster serves exactly this name, or None if it cannot tell yet."""
+        return self._requests.routes.has_name(name)
+
     @property
     def has_no_idle_worker(self) -> bool:
         """Return True if a new request could only be queued, so that the main loop may put off

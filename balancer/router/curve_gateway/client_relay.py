@@ -29,7 +29,7 @@ class ClientRelay:
         balancer: ByteStream,
         secret: bytes,
         after: Callable[[float, Callable[[], None]], object],
-        on_closed: Callable[["ClientRelay", str], None],
+        on_closed: Callable[[ClientRelay, str], None],
     ) -> None:
         self.secret = secret
         self._client = client

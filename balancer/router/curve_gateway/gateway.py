@@ -122,14 +122,14 @@ class Gateway:
     def _connect(self, secret: bytes) -> ByteStream:
         return ByteStream.connect(socket_path(self._directory, secret), self._selector)
 
-    def _on_accepted(self, handshake: "ClientHandshake", balancer: ByteStream) -> None:
+    def _on_accepted(self, handshake: ClientHandshake, balancer: ByteStream) -> None:
         client, secret = handshake.client, handshake.secret
         relay = ClientRelay(client, balancer, secret, self._after, self._on_closed)
         self.relays[relay] = self._handshakes.remove(handshake)
         if self._is_draining:
             relay.read_ahead()
 
-    def _on_refused(self, handshake: "ClientHandshake", cause: str) -> None:
+    def _on_refused(self, handshake: ClientHandshake, cause: str) -> None:
         handshake.client.close()
         self._report(self._handshakes.remove(handshake), "refused", cause)
 
@@ -171,8 +171,8 @@ class ClientHandshake:
         client: ByteStream,
         secrets: Sequence[bytes],
         connect: Callable[[bytes], ByteStream],
-        on_accepted: Callable[["ClientHandshake", ByteStream], None],
-        on_refused: Callable[["ClientHandshake", str], None],
+        on_accepted: Callable[[ClientHandshake, ByteStream], None],
+        on_refused: Callable[[ClientHandshake, str], None],
     ) -> None:
         self.client = client
         self.secret = b""

@@ -234,7 +234,8 @@ class Links:
         if link is None:
             is_sent = False
         else:
-            tasks = [*map(link.task_for, attempts, names, requests, traces)]
+            # The lengths are equal, and ``strict`` would cost 0.1 µs for each message.
+            tasks = [*map(link.task_for, attempts, names, requests, traces)]  # noqa: B912
             is_sent = self._send_fitted(link, attempts, tasks)
         if not is_sent:
             self._report_undelivered(action.worker, link)

@@ -8,7 +8,7 @@ from balancer.protocol.vocabulary import (
     Batching,
     WorkerId,
 )
-from balancer.protocol.wire.encoding import Blob, WireError, decode_map
+from balancer.protocol.wire.encoding import Blob, map_or_empty
 from balancer.protocol.wire.payloads import forms_in
 from balancer.protocol.wire.size_limits import (
     DESCRIPTIONS_BYTES_MAX,
@@ -85,7 +85,4 @@ def decode_idle_answer(worker: WorkerId, frames: Sequence[Blob]) -> IdleAnswered
 
 
 def _pong_fields(frames: Sequence[Blob]) -> Mapping[str, Any]:
-    try:
-        return decode_map(frames[0], PONG_BYTES_MAX) if len(frames) == 1 else {}
-    except WireError:
-        return {}
+    return map_or_empty(frames[0], PONG_BYTES_MAX) if len(frames) == 1 else {}

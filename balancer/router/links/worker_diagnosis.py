@@ -11,7 +11,6 @@ import socket
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from functools import partial
-from typing import Generic, TypeVar
 
 from balancer.protocol.net.source_port import bind_source
 from balancer.protocol.wire.encoding import WireError
@@ -25,10 +24,9 @@ _CONNECT_ERRORS: dict[int | None, LossCause] = {
     errno.EACCES: LossCause.NO_PERMISSION,
     errno.EMFILE: LossCause.NO_DESCRIPTOR,
 }
-_Result = TypeVar("_Result")
 
 
-class Diagnosis(Generic[_Result]):
+class Diagnosis[Result]:
     """One probe of a worker's address.
 
     It calls ``on_result`` once, unless ``close`` is called first. The argument is either the
@@ -40,8 +38,8 @@ class Diagnosis(Generic[_Result]):
         self,
         selector: selectors.BaseSelector,
         after: Callable[[float, Callable[[], None]], None],
-        on_result: Callable[[_Result | str], None],
-        handshake: Generator[HandshakeStep, bytes, _Result],
+        on_result: Callable[[Result | str], None],
+        handshake: Generator[HandshakeStep, bytes, Result],
     ) -> None:
         self._selector = selector
         self._after = after
@@ -135,7 +133,7 @@ class Diagnosis(Generic[_Result]):
         else:
             self._advance(connection, lambda: self._handshake.send(b""))
 
-    def _finish(self, result: _Result | str) -> None:
+    def _finish(self, result: Result | str) -> None:
         self.close()
         self._on_result(result)
 

@@ -70,7 +70,7 @@ class LogMessage:
 _NO_FAILURES = {AttemptFailure.EMPTY, AttemptFailure.HEDGED}
 LINES_PER_SECOND = 50
 LINES_BURST = 200
-UNLOGGED_REFUSALS = {Reason.MALFORMED, Reason.TOO_LARGE, Reason.CLIENT_LIMIT, Reason.QUEUE_FULL}
+UNLOGGED_REFUSALS = {Reason.MALFORMED, Reason.TOO_LARGE, Reason.QUEUE_FULL}
 """The reasons for refusing a request that are logged only with ``--access-log``. A client can cause
 any number of such refusals, and would otherwise flood the log."""
 
@@ -193,6 +193,8 @@ def shortened(error: str) -> str:
 def refused(name: str, action: act.Refuse, took_s: float, *, is_logged: bool) -> LogMessage:
     status, reason = STATUS[action.reason], action.reason.value
     text = f"request {name} answered {status} {reason} in {log_duration(took_s)}"
+    if action.reason is Reason.CLIENT_LIMIT:
+        text += ": its client has too many open requests; send fewer at once, or raise client_limit"
     if action.tried:
         count = f"{action.attempts} attempts, ending with " if action.attempts > TRIED_MAX else ""
         text += f", after {count}{_format_attempts(action.tried)}"

@@ -62,7 +62,6 @@ class PoolCounters:
 
 @dataclass(slots=True)
 class WorkerCounters:
-    slot: str
     pool: PoolCounters
     failures: Counter[str] = field(default_factory=Counter)
     errors: int = 0
@@ -143,14 +142,14 @@ class Counters:
         if slot in self.workers:
             self.workers[slot].pool = counters
         else:
-            self.workers[slot] = WorkerCounters(slot, counters)
+            self.workers[slot] = WorkerCounters(counters)
 
     def worker(self, slot: str) -> WorkerCounters:
         if slot not in self.workers:
             self.add(slot, NO_POOL)
         return self.workers[slot]
 
-    def count_answers(self, answers: Sequence["Answered"]) -> None:
+    def count_answers(self, answers: Sequence[Answered]) -> None:
         """Count requests that have succeeded at their first attempt. ``answers`` must be in the
         order in which the replies arrived."""
         last_replied: WorkerId | None = None

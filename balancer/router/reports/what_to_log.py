@@ -244,10 +244,10 @@ class ActionLog:
 
     def _is_worth_logging(self, refusal: act.Refuse, now: float) -> bool:
         """Return True if this refusal is to be logged even without ``--access-log``. While a
-        cluster has no workers or is shutting down, every new request is refused for the same
-        reason, so such refusals are logged only once a minute."""
+        cluster has no workers or is shutting down, or a client has too many open requests, every
+        new request is refused for the same reason. Such refusals are logged only once a minute."""
         is_new_in_stop = refusal.reason is Reason.DRAINING and not refusal.may_have_run
-        if refusal.reason is Reason.NO_WORKERS or is_new_in_stop:
+        if refusal.reason in (Reason.NO_WORKERS, Reason.CLIENT_LIMIT) or is_new_in_stop:
             return self._once_a_minute.allows(refusal.reason, now)
         if refusal.reason is Reason.STREAM_OVER and self._attempts.is_lane_follower(
             refusal.request

@@ -174,10 +174,8 @@ class Containment:
             if used_bytes is not None:
                 self._stop_measuring()
                 if not self.is_ending:
-                    used, limit = (
-                        f"{used_bytes / (1 << 20):.0f} MiB",
-                        format_size_bytes(limit_bytes),
-                    )
+                    used = f"{used_bytes / (1 << 20):.0f} MiB"
+                    limit = format_size_bytes(limit_bytes)
                     on_exceeded(f"it uses {used} of memory, which is above memory_limit ({limit})")
                 self.end(may_unwind=False, grace_s=MEMORY_GRACE_S)
 

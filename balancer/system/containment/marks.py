@@ -89,13 +89,13 @@ def marks_of(pid: int) -> list[int] | None:
         limits = [*resource.prlimit(pid, _limit())]
     except ProcessLookupError:
         return None
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         # prlimit is refused for a process of another user, which a worker may still have started.
         # And a Python that was built for an old glibc has no prlimit. So read the limits in /proc.
         if not os.path.exists(f"/proc/{pid}"):
             return None
         limits = _read_limits(pid)
-    return [limit for limit in limits if limit >= _INNER_MIN]
+    return [limit for limit in limits if _INNER_MIN <= limit < resource.RLIM_INFINITY]
 
 
 def _read_limits(pid: int) -> list[int]:

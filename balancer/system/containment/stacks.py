@@ -16,7 +16,7 @@ _FRAME = "  File "
 _OMITTED_FRAMES = "  ..."
 """The line that faulthandler writes in place of the frames after the first 100."""
 _C_FRAME = "  Binary file "
-"""The start of a frame of the C stack, which Python 3.14 and later write for a crash."""
+"""The start of a frame of the C stack, which faulthandler writes for a crash."""
 _C_FUNCTION_THAT_RUNS_PYTHON = "_PyEval_EvalFrameDefault"
 _WORKER_MAIN = '/balancer/worker/__main__.py"'
 _FILE_IN_PACKAGE = re.compile(r'  File ".*/balancer/([\w/]+\.py)"')

@@ -79,7 +79,7 @@ def _free_block(block: str, note: str) -> None:
 
 def _empty_in_steps(path: str) -> Iterator[None]:
     """Remove the content of a directory, as far as its permissions allow. Follow no link."""
-    with suppress(OSError, RecursionError):
+    with suppress(OSError):
         for _, folders, files, descriptor in os.fwalk(path, topdown=False):
             for remove, names in ((os.unlink, files), (os.rmdir, folders)):
                 for name in names:

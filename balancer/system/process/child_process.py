@@ -202,14 +202,11 @@ class Process:
         collect its exit code, read the rest of its output, and return True.
         """
         assert self.pid is not None
-        if hasattr(os, "waitid"):
-            # WNOWAIT leaves the dead process as a zombie until its group is killed below. While the
-            # zombie exists, its pid cannot become the id of an unrelated group.
-            found = os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-            # macOS also reports a suspended process here, although WSTOPPED is not set.
-            if found is None or found.si_code == os.CLD_STOPPED:
-                return False
-        elif self._popen is not None and self._popen.poll() is None:  # macOS before Python 3.13
+        # WNOWAIT leaves the dead process as a zombie until its group is killed below. While the
+        # zombie exists, its pid cannot become the id of an unrelated group.
+        found = os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        # macOS also reports a suspended process here, although WSTOPPED is not set.
+        if found is None or found.si_code == os.CLD_STOPPED:
             return False
         self.kill_group()
         if self._popen is not None:

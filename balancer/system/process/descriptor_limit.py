@@ -35,12 +35,12 @@ def raise_descriptor_limit() -> int:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return DESCRIPTORS_MAX
-    wanted = DESCRIPTORS_MAX if hard == resource.RLIM_INFINITY else min(hard, DESCRIPTORS_MAX)
+    wanted = min(hard, DESCRIPTORS_MAX)
     while wanted > soft:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
             return wanted
-        except (ValueError, OSError):
+        except ValueError, OSError:
             # macOS reports no hard limit, but refuses values above a limit of its kernel.
             wanted = max(wanted // 2, _MACOS_OPEN_MAX if wanted > _MACOS_OPEN_MAX else 0)
     return soft
@@ -64,8 +64,8 @@ def has_room_for_links(count: int, has_mark: bool) -> bool:
     """Return True if the balancer can connect to this many local workers and still accept clients.
     ``has_mark`` says whether each link needs one more descriptor, for its worker's begun mark."""
     needed = DESCRIPTORS_MIN + count * (DESCRIPTORS_PER_LINK_MIN + has_mark)
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return needed <= limit or limit == resource.RLIM_INFINITY
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return needed <= limit
 
 
 def require_descriptors(for_workers: int = 0) -> None:

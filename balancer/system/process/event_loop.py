@@ -8,6 +8,7 @@ import signal
 import socket
 import time
 from collections.abc import Callable
+lazy import ctypes
 
 from balancer.system.process.child_process import Process
 from balancer.system.process.timers import Timer, TimerQueue
@@ -54,8 +55,6 @@ class Loop:
 
     def adopt_orphans(self) -> None:
         """Become the parent of each descendant whose own parent ends (prctl(2)). Linux only."""
-        import ctypes
-
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         self._has_orphans = True
 

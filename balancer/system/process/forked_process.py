@@ -71,7 +71,7 @@ class ForkedProcess(Process):
             self._close_their_ends()
             raise
 
-    def fork(self, request: Callable[["ForkedProcess", list[int]], None]) -> None:
+    def fork(self, request: Callable[[ForkedProcess, list[int]], None]) -> None:
         """Ask a template to fork the process. ``request`` must send the given descriptors to the
         template. The new pid arrives later on a pipe, and ``reap`` reads it.
         """

@@ -84,7 +84,7 @@ def json_object_in(text: str) -> dict[str, Any] | None:
         return None
     try:
         return dict(json.loads(text))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

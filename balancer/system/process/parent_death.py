@@ -24,15 +24,10 @@ from collections.abc import Callable, Iterator
 from io import FileIO
 from os import read
 from select import POLLIN, poll
-from typing import TYPE_CHECKING
+lazy import fcntl
+lazy import socket
 
-if TYPE_CHECKING:  # the workers of an Executor start faster if they do not import socket
-    import socket
-
-CLONE_FILES = 0x400
 PR_SET_PDEATHSIG = 1
-F_SETSIG, F_SETOWN_EX = 10, 15
-F_OWNER_TID, F_OWNER_PID, F_OWNER_PGRP = range(3)
 PROBE_SIGNAL = signal.SIGURG
 """The signal with which ``_signals_only_hangup`` tests the kernel. SIGURG is ignored by default, so
 the test cannot end a process.
@@ -55,13 +50,11 @@ def die_with_parent(parent_pid: int) -> None:
         os._exit(1)
 
 
-def attach_to_launcher() -> "socket.socket":
+def attach_to_launcher() -> socket.socket:
     """Have this process die with the launcher that started it. Return the socket to the launcher.
 
     The two arguments that the launcher has added are removed from ``sys.argv``.
     """
-    import socket
-
     *sys.argv, _, descriptor, _, pid = sys.argv
     die_with_parent(int(pid))
     return socket.socket(fileno=int(descriptor))
@@ -111,15 +104,14 @@ def start_launcher_thread(target: Callable[[], None], name: str) -> threading.Th
     The thread blocks all signals. Python reports a signal to the event loop by writing to a
     descriptor, which the thread's copy of the table may lack, so the loop would miss the signal.
     """
-    import ctypes  # not in the thread, where an error would not reach the caller
-
     has_copy = threading.Event()
 
     def run() -> None:
         try:
             signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
             if sys.platform == "linux":
-                ctypes.CDLL(None).unshare(CLONE_FILES)
+                with contextlib.suppress(OSError):  # a container may forbid the call
+                    os.unshare(os.CLONE_FILES)
         finally:
             has_copy.set()
         target()
@@ -150,17 +142,15 @@ def kill_on_hangup(fd: int, pid: int) -> bool:
     if sys.platform == "linux":
         with contextlib.suppress(OSError):
             if _signals_only_hangup(is_socket=stat.S_ISSOCK(os.fstat(fd).st_mode)):
-                kind = F_OWNER_PGRP if pid < 0 else F_OWNER_PID
+                kind = fcntl.F_OWNER_PGRP if pid < 0 else fcntl.F_OWNER_PID
                 _signal_on_events(fd, signal.SIGKILL, kind, abs(pid))
                 return True
     return False
 
 
 def _signal_on_events(fd: int, number: int, kind_of_owner: int, owner: int) -> None:
-    import fcntl
-
-    fcntl.fcntl(fd, F_SETOWN_EX, struct.pack("ii", kind_of_owner, owner))
-    fcntl.fcntl(fd, F_SETSIG, number)
+    fcntl.fcntl(fd, fcntl.F_SETOWN_EX, struct.pack("ii", kind_of_owner, owner))
+    fcntl.fcntl(fd, fcntl.F_SETSIG, number)
     fcntl.fcntl(fd, fcntl.F_SETFL, fcntl.fcntl(fd, fcntl.F_GETFL) | os.O_ASYNC)
 
 
@@ -174,7 +164,7 @@ def _signals_only_hangup(*, is_socket: bool) -> bool:
     """
     ends = [end.detach() for end in _socket.socketpair()] if is_socket else os.pipe()
     with _probe_signal_held_back(), FileIO(ends[0]) as theirs, FileIO(ends[1], "w"):
-        _signal_on_events(ends[1], PROBE_SIGNAL, F_OWNER_TID, threading.get_native_id())
+        _signal_on_events(ends[1], PROBE_SIGNAL, fcntl.F_OWNER_TID, threading.get_native_id())
         os.write(ends[1], b"\0")
         # Do not read from a pipe: in real use, the parent reads it only after the worker has died.
         if is_socket:

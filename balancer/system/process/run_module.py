@@ -26,6 +26,8 @@ OTHER_VERSION = (
 def main() -> None:
     """Import the ``balancer`` package, then run the module that the command line names. If a
     shortage ends the module, print one line instead of a traceback."""
+    # With PYTHON_LAZY_IMPORTS=all, this package's imports must still run where they stand.
+    sys.set_lazy_imports("normal")
     root = os.path.abspath(os.path.join(__file__, "..", "..", "..", ".."))
     sys.path.insert(0, root)
     if importlib.import_module("balancer").__version__ != sys.argv[1]:

@@ -7,6 +7,9 @@ import sys
 from collections.abc import Iterable
 from types import FrameType, FunctionType
 from typing import Any
+lazy import threading
+lazy import traceback
+lazy from inspect import unwrap
 
 from balancer.system.process.threads.stacks import stacks_of_other_threads
 
@@ -28,9 +31,6 @@ def script_globals() -> dict[str, Any]:
 
 
 def _frames_of_main_thread() -> Iterable[FrameType]:
-    import threading  # most workers never need these modules
-    import traceback
-
     if threading.current_thread() is threading.main_thread():
         return (frame for frame, _ in traceback.walk_stack(sys._getframe(1)))
     return stacks_of_other_threads().get(threading.main_thread().ident or 0, [])
@@ -114,8 +114,6 @@ def check_identity(function: Any) -> None:
 def _is_other_code(function: Any, found: Any) -> bool:
     """Return True if ``found``, which has the function's name, is the function inside it, the class
     method of its base class, or another definition in the same file."""
-    from inspect import unwrap  # slow to import, and most workers never need it
-
     bare = getattr(function, "__func__", function)
     if getattr(found, "__func__", None) is bare:
         return bool(found != function)

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any
 
 _MESSAGE = "failover-cluster does not support Windows: run it in WSL 2 or in a Linux container"
-PYTHONS_TESTED = "3.11 to 3.15"
+PYTHONS_TESTED = "3.15"
 
 
 def refuse_windows(*, is_command: bool = False) -> None:

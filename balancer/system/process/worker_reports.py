@@ -63,7 +63,7 @@ def read_reports(
 def _parse(line: bytes) -> Report:
     try:
         fields = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return Report("invalid")
     if not isinstance(fields, dict) or not all(isinstance(one, str) for one in fields.values()):
         return Report("invalid")

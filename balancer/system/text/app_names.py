@@ -1,6 +1,7 @@
 """Split the name of a web application, such as ``main:create_app("production")``."""
 
 from typing import Any, NamedTuple
+lazy import ast
 
 
 class FactoryCall(NamedTuple):
@@ -26,7 +27,7 @@ def split_app(spec: str) -> tuple[str, FactoryCall | None]:
     name, (_, parenthesis, rest) = without_arguments(spec), spec.partition("(")
     try:
         return name, _read_call(f"factory({rest}") if parenthesis else None
-    except (SyntaxError, ValueError, TypeError, RecursionError, MemoryError):
+    except SyntaxError, ValueError, TypeError, RecursionError, MemoryError:
         raise ValueError(
             f"the arguments of {name!r} must be Python literals; write it like "
             f"'{name}(\"production\", debug=True)', with both kinds of quotes"
@@ -34,8 +35,6 @@ def split_app(spec: str) -> tuple[str, FactoryCall | None]:
 
 
 def _read_call(source: str) -> FactoryCall:
-    import ast  # Imported only here, because most clusters never need it.
-
     match ast.parse(source, mode="eval").body:
         case ast.Call(ast.Name(), arguments, pairs):
             keywords = {pair.arg: ast.literal_eval(pair.value) for pair in pairs if pair.arg}

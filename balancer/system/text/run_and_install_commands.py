@@ -3,29 +3,30 @@
 import os
 import shlex
 import sys
+lazy from importlib.util import find_spec
 
 _SCRIPT = "failover-cluster"
 _MAIN_MODULE = "balancer.__main__"
 _ROOT = os.path.abspath(os.path.join(__file__, "..", "..", "..", ".."))
 _CHECKOUT_SCRIPT = os.path.join(_ROOT, "run_cluster.py")
 _BOUNDS = {
-    "argcomplete": ">=3.5",
-    "cloudpickle": ">=3,<3.2",
-    "distributed": ">=2025.1",
-    "httptools": ">=0.6.3",
-    "msgpack": ">=1.1",
-    "msgspec": ">=0.20",
-    "opentelemetry-api": ">=1.30",
-    "prometheus-client": ">=0.22",
-    "prompt-toolkit": ">=3.0.52",
-    "pydantic": ">=2.14,<3",
-    "pyzmq": ">=26,<28",
-    "rich": ">=13",
-    "starlette": ">=1.0",
-    "threadpoolctl": ">=3.1",
-    "tqdm": ">=4.60",
-    "uvicorn": ">=0.40",
-    "watchfiles": ">=1",
+    "argcomplete": ">=3.9.3",
+    "cloudpickle": ">=3.1.2,<3.2",
+    "distributed": ">=2027.1",
+    "httptools": ">=0.9",
+    "msgpack": ">=1.2.4",
+    "msgspec": ">=0.23",
+    "opentelemetry-api": ">=1.46.2",
+    "prometheus-client": ">=0.27",
+    "prompt-toolkit": ">=3.0.53",
+    "pydantic": ">=2.14.4,<3",
+    "pyzmq": ">=27.3,<28",
+    "rich": ">=15.0",
+    "starlette": ">=1.11.2",
+    "threadpoolctl": ">=3.8",
+    "tqdm": ">=4.70.2",
+    "uvicorn": ">=0.59.1",
+    "watchfiles": ">=1.3",
 }
 """The versions that pyproject.toml allows for each package that a message may ask for. They are
 repeated here, because a wheel lacks that file, and a bare checkout has no metadata."""
@@ -94,8 +95,6 @@ def _with_bounds(word: str) -> str:
 
 def how_to_install(packages: str) -> str:
     """Return a shell command that installs the packages for this Python, with pip or with uv."""
-    from importlib.util import find_spec
-
     python = shlex.quote(sys.executable)
     packages = shlex.join(map(_with_bounds, packages.split()))
     if find_spec("pip") is not None:

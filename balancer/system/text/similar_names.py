@@ -1,6 +1,7 @@
 """Find the name that a user has misspelt or abbreviated, for "did you mean" in messages."""
 
 from collections.abc import Collection
+lazy import difflib
 
 SIMILARITY_MIN = 0.8
 """The least similarity, as difflib measures it, at which a word counts as a misspelling of a name.
@@ -13,8 +14,6 @@ def intended_name(word: str, names: Collection[str]) -> str | None:
     """Return the name of which ``word`` is a misspelling, or else the only name that begins with
     ``word``. Return None if there is neither. A word of fewer than three characters counts as no
     abbreviation."""
-    import difflib  # Imported only here, because it is needed only after a user's mistake.
-
     misspelt = difflib.get_close_matches(word, names, n=1, cutoff=SIMILARITY_MIN)
     misspelt += [name for name in names if _is_typo(word, name)]
     if misspelt:

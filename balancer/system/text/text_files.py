@@ -3,6 +3,8 @@
 import io
 import re
 from collections.abc import Iterator
+lazy import json
+lazy import unicodedata
 
 _BYTE_ORDER_MARK = "\ufeff"
 _DOS_END_OF_FILE = "\x1a"
@@ -18,8 +20,6 @@ def read_lines(file: io.BufferedReader, encoding: str = "utf-8") -> Iterator[str
     UTF-32 text is damaged. Also raise it if a line is too long, because an endless input without a
     line end would fill the memory.
     """
-    import json  # Imported only here, so that a cluster without a configuration file starts sooner.
-
     # ``peek`` reads only once, so a short line from a pipe does not wait for the next line.
     if not (start := file.peek()):
         return
@@ -71,8 +71,6 @@ def lookalike_hint(character: str) -> str:
     """Return a hint for an error message if the character is not ASCII and is no letter or digit,
     else "". Word processors and web pages put such characters into a text, and they are often
     invisible or resemble ASCII."""
-    import unicodedata
-
     if character.isascii() or character.isalnum():
         return ""
     name = unicodedata.name(character, "control character").lower()

@@ -1,6 +1,8 @@
 """Parse, check and format exact durations and sizes."""
 
 import re
+from collections.abc import Callable
+lazy import argparse
 
 from balancer.system.text.printable_text import quoted
 
@@ -58,6 +60,18 @@ def parse_size_bytes(text: str) -> int:
     if match and (unit := match[2].upper().removesuffix("I")) in ("K", "M", "G"):
         raise ValueError(f"{quoted(text)} is not a size; write it like {match[1]}{unit}iB")
     raise ValueError(f"{quoted(text)} is not a size; write it like 1000000, 64 KiB, 16MiB or 1GiB")
+
+
+def as_type[T](parse: Callable[[str], T]) -> Callable[[str], T]:
+    """Return ``parse`` as the ``type`` of an argument, so that argparse shows its error's text."""
+
+    def read(text: str) -> T:
+        try:
+            return parse(text)
+        except ValueError as error:
+            raise argparse.ArgumentTypeError(str(error)) from None
+
+    return read
 
 
 def format_duration_s(duration_s: float) -> str:

@@ -248,7 +248,7 @@ METRICS = (
     ),
     counter(
         "failover_http_errors_total",
-        "errors that the HTTP gateway has answered itself, such as 400 for invalid JSON",
+        "errors that the HTTP gateway has answered itself, such as 400 for an invalid header",
         http_errors,
         ("status",),
     ),

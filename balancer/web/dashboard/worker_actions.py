@@ -82,7 +82,7 @@ async def _body_of(request: Request) -> bytes:
 def _worker_in(body: bytes) -> str:
     try:
         asked = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise HTTPException(400, "the body is not valid JSON") from None
     worker = asked.get("worker") if isinstance(asked, dict) else None
     if not isinstance(worker, str) or not 0 < len(worker) <= NAME_CHARACTERS_MAX:

@@ -2,14 +2,8 @@
 
 import sys
 
-from balancer.web.server_process import Serve, run
-
-
-def _load() -> Serve:
-    from balancer.web.gateway.web_server import serve
-
-    return serve
-
+from balancer.web.server_process import run
+lazy from balancer.web.gateway.web_server import serve
 
 if __name__ == "__main__":
-    sys.exit(run("http", _load))
+    sys.exit(run("http", lambda: serve))

@@ -70,10 +70,8 @@ class BodyMemory:
         check_size(size_bytes, self._limits)
         if size_bytes <= SMALL_BYTES_MAX:
             return
-        own_bytes, limit_bytes = (
-            self._reserved_bytes.get(exchange, 0),
-            self._limits.queue_limit_bytes,
-        )
+        own_bytes = self._reserved_bytes.get(exchange, 0)
+        limit_bytes = self._limits.queue_limit_bytes
         more_bytes = max(0, size_bytes - own_bytes)
         if self.used_bytes > own_bytes and self.used_bytes + more_bytes > limit_bytes:
             limit = format_size_bytes(limit_bytes)

@@ -47,7 +47,7 @@ def send_by_kernel(exchange: Exchange, wrapper: FileWrapper) -> bool:
         if size_bytes <= CHUNK_BYTES_MAX:
             return False
         give_file(exchange.request, file.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     file.seek(start + size_bytes)
     with exchange.lock:

@@ -41,7 +41,7 @@ def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO
         try:
             descriptor, _ = ask_for_file(request, 0)
             return _BufferedBody(_BodyFile(descriptor, request["body_bytes"]), BUFFER_BYTES)
-        except (FileNotFoundError, PermissionError):
+        except FileNotFoundError, PermissionError:
             # The gateway's socket cannot be reached, perhaps because this worker is on another
             # machine. That happens if the gateway had put the body into a file before the cluster
             # got its first remote worker. Decline in that case, so that a worker on the gateway's

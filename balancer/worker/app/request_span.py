@@ -5,15 +5,12 @@ There is one span for each attempt.
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import TYPE_CHECKING
 
 from balancer.protocol.wire.worker_messages import END_REPLY
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.current_request import current_request
 from balancer.worker.logs.error_log import log_error
-
-if TYPE_CHECKING:  # without --otel, nothing of OpenTelemetry is imported
-    from balancer.tracing.attempt_spans import AttemptSpan
+lazy from balancer.tracing.attempt_spans import AttemptSpan
 
 _NO_SPAN = nullcontext(lambda: None)
 
@@ -42,7 +39,7 @@ def span_of(exchange: Exchange) -> AbstractContextManager[Callable[[], None]]:
 
 
 @contextmanager
-def _in_span(span: "AttemptSpan", exchange: Exchange) -> Iterator[Callable[[], None]]:
+def _in_span(span: AttemptSpan, exchange: Exchange) -> Iterator[Callable[[], None]]:
     def end() -> None:
         span.record_status(exchange.response.status)
         span.end(exchange.error_reply or (END_REPLY if exchange.response.is_complete else None))

@@ -23,7 +23,7 @@ class AsyncStream:
         self._changed = asyncio.Event()
         lane.on_message = self._on_message
 
-    async def send(self, chunks: AsyncGenerator[Any, None], handler: Handler) -> list[bytes]:
+    async def send(self, chunks: AsyncGenerator[Any], handler: Handler) -> list[bytes]:
         """Run the generator until it ends or its client has left. Return the reply that is to
         follow its chunks, or raise its exception."""
         lane, exchange = self._lane, self._exchange

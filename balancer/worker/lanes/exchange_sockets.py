@@ -1,13 +1,11 @@
 """The sockets of an exchange (``streaming/turns.py``) in a worker with ``--concurrency``."""
 
 from _thread import RLock
-from typing import Generic
 
 from balancer.protocol.wire.task import Task
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.lane_server import LaneServer
 from balancer.worker.streaming.flush_thread import Ticker
-from balancer.worker.streaming.inbox_sockets import AnyExchange
 from balancer.worker.streaming.turns import Turns
 
 
@@ -34,7 +32,7 @@ class Flusher:
         return bool(self.exchanges)
 
 
-class ExchangeSockets(Generic[AnyExchange]):
+class ExchangeSockets[AnyExchange: Turns]:
     """Adapts a lane to the interface that an exchange needs."""
 
     def __init__(self, lane: Lane, max_body_bytes: int, flusher: Flusher) -> None:

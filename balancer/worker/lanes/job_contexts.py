@@ -4,12 +4,13 @@ No thread pool tells that, so this module reads the variables of the thread's fr
 """
 
 import gc
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextvars import Context
 from functools import partial
 from types import BuiltinMethodType, FrameType, FunctionType
+from typing import Any
 
-from balancer.system.process.threads.stacks import Stack, variables_of
+from balancer.system.process.threads.stacks import Stack
 
 OUTER_FRAMES = 4
 """How many of a thread's outermost frames are searched for a context that the user's code has
@@ -21,7 +22,7 @@ def context_of_job(stack: Stack) -> Context | None:
     An idle thread may still have the context of its last job. Only frames of the pool are read."""
     for frame in stack:
         if _module_of(frame).startswith("anyio.") and "WorkerThread." in frame.f_code.co_qualname:
-            for value in variables_of(frame).values():
+            for value in frame.f_locals.values():
                 if type(value) is Context:
                     return value
     return next(filter(None, map(_context_bound_in, _parts_of_job(stack))), None)
@@ -33,7 +34,7 @@ def possible_contexts(stack: Stack) -> Iterator[Context]:
     if (context := context_of_job(stack)) is not None:
         yield context
     for frame in [one for one in stack if _module_of(one) != "threading"][-OUTER_FRAMES:]:
-        yield from (value for value in variables_of(frame).values() if type(value) is Context)
+        yield from (value for value in frame.f_locals.values() if type(value) is Context)
 
 
 def is_entered(context: Context) -> bool:
@@ -52,9 +53,9 @@ def _parts_of_job(stack: Stack) -> Iterator[object]:
     closure, and others make it an argument of their own function.
     """
     of_pool = (frame for frame in stack if _module_of(frame) == "concurrent.futures.thread")
-    variables = next((variables_of(one) for one in of_pool if one.f_code.co_name == "run"), {})
-    # Since Python 3.14, a pool has the job in variables, and before in attributes of a work item.
-    job = variables if "fn" in variables else getattr(variables.get("self"), "__dict__", {})
+    job: Mapping[str, Any] = next(
+        (one.f_locals for one in of_pool if one.f_code.co_name == "run"), {}
+    )
     parts = [job.get("fn"), *job.get("args", ())]
     seen = set()
     for part in parts:

@@ -14,6 +14,19 @@ from typing import Any
 
 _CACHED_FUNCTION = type(cache(len))
 _READING_METHODS = ("get", "items", "keys", "values", "copy")
+_WRITERS = (
+    "print",
+    "repr",
+    "str",
+    "format",
+    "log",
+    "debug",
+    "info",
+    "warning",
+    "error",
+    "exception",
+)
+"""The usual names of the functions that only write a value to a text or a log."""
 
 
 def passes_arguments_on(wrapper: Any, *, is_trusted: bool) -> bool:
@@ -57,7 +70,7 @@ def _source_passes_on(code: CodeType, callees: list[str], skipped: int) -> bool:
     try:
         source = inspect.getsource(code)
         tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
-    except (OSError, SyntaxError):
+    except OSError, SyntaxError:
         return False
     names, items, keywords = inspect.getargs(code)
     own = [*names[skipped : code.co_argcount], f"*{items}", *([f"**{keywords}"] * bool(keywords))]
@@ -80,7 +93,9 @@ def _changes(node: ast.AST, names: tuple[str | None, ...]) -> bool:
         case ast.Attribute(ast.Name(name), method):
             return name in names and method not in _READING_METHODS
         # If the dict ``kwargs`` is passed to another function, that function may add to it.
-        case ast.Call(args=items, keywords=keywords):
+        case ast.Call(function, items, keywords):
+            if ast.unparse(function).rpartition(".")[2] in _WRITERS:
+                return False
             passed = [*items, *(one.value for one in keywords if one.arg)]
             return any(isinstance(one, ast.Name) and one.id == names[-1] for one in passed)
     return False

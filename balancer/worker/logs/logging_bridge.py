@@ -53,7 +53,7 @@ def pass_to_logging(
         logger.handle(record)
 
 
-def _emit(self: "logging.StreamHandler[Any]", record: logging.LogRecord) -> None:
+def _emit(self: logging.StreamHandler[Any], record: logging.LogRecord) -> None:
     if hasattr(record, "_is_printed"):
         is_standard = self.stream in (sys.stdout, sys.stderr)
         if is_standard or _writes_to(self.stream, 1) or _writes_to(self.stream, 2):
@@ -72,7 +72,7 @@ def _emit(self: "logging.StreamHandler[Any]", record: logging.LogRecord) -> None
 def _writes_to(stream: Any, descriptor: int) -> bool:
     try:
         return os.path.sameopenfile(stream.fileno(), descriptor)
-    except (AttributeError, OSError, TypeError, ValueError):
+    except AttributeError, OSError, TypeError, ValueError:
         # The stream is closed, or has no descriptor.
         return False
 

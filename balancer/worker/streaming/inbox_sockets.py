@@ -2,7 +2,6 @@
 
 from _thread import RLock
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Generic, TypeVar
 
 from balancer.protocol.wire import worker_messages
 from balancer.protocol.wire.encoding import Blob
@@ -13,19 +12,15 @@ from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.inbox import Inbox
 from balancer.worker.streaming.flush_thread import Ticker
 from balancer.worker.streaming.turns import Turns
-
-if TYPE_CHECKING:  # only a worker with --key needs this module when it runs
-    from balancer.worker.sockets.keyed_inbox import KeyedInbox
-
-AnyExchange = TypeVar("AnyExchange", bound=Turns)
+lazy from balancer.worker.sockets.keyed_inbox import KeyedInbox
 
 
-class InboxSockets(Generic[AnyExchange]):
+class InboxSockets[AnyExchange: Turns]:
     """Lets one exchange at a time use the worker's inbox, from the main thread and the ticker."""
 
     def __init__(
         self,
-        inbox: "Inbox | KeyedInbox",
+        inbox: Inbox | KeyedInbox,
         stop: StopSignal,
         max_body_bytes: int,
         on_tick: Callable[[], object] = lambda: None,

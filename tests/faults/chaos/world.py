@@ -163,7 +163,7 @@ class World:
         self.cluster = ChaosCluster(*arguments, log=self.log, env=dict(self._environment))
         self.proxy = Proxy(self.cluster.address)
 
-    async def __aenter__(self) -> "World":
+    async def __aenter__(self) -> World:
         for endpoint, deed in zip(self._endpoints, BY_HAND, strict=True):
             self._by_hand.append(self._start("pyzmq_worker", endpoint, deed))
         self.cluster.start()
@@ -218,7 +218,7 @@ class World:
         """The state of each slot as ``status`` tells it; empty while nobody answers."""
         try:
             workers = ask(self.cluster.name, "status")["workers"]
-        except (NotRunning, KeyError):
+        except NotRunning, KeyError:
             return {}
         return {worker["name"]: worker["state"] for worker in workers}
 

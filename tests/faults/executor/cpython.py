@@ -4,7 +4,7 @@ Each test has a process of its own, which must neither hang nor leave a process 
 code is 1 if a test fails that DIFFERENCES does not name, or passes although it does. It is also 1
 if fewer tests pass than PASSED_MIN, or if no test runs with ``--only``.
 
-Some builds of Python come without these tests. Debian has them in libpython3.11-testsuite.
+Some builds of Python come without these tests. Take them from CPython's source, with --suite.
 """
 
 import argparse
@@ -32,7 +32,7 @@ SUITE = "test.test_concurrent_futures"
 CONTEXTS = ("spawn", "forkserver", "fork")
 TEST_TIMEOUT_S = 300
 PASSED_MIN = 135
-"""Python 3.11 has the fewest tests."""
+"""Guards against a run that finds or passes only a part of the tests."""
 SKIPPED = 3
 HANGS = "it hangs, or has left processes"
 MARK = "CPYTHON_TEST"
@@ -96,8 +96,7 @@ def make_test_package(folder: Path, suite: Path | None) -> None:
 def load() -> Iterator[unittest.TestCase]:
     """Yield the tests of process pools."""
     suite = importlib.import_module(SUITE)
-    folders = getattr(suite, "__path__", [])  # one module up to Python 3.11, then a package
-    parts = [path.stem for folder in folders for path in sorted(Path(folder).glob("test_*.py"))]
+    parts = [path.stem for path in sorted(Path(suite.__file__).parent.glob("test_*.py"))]
     modules = [suite, *(importlib.import_module(f"{SUITE}.{part}") for part in parts)]
     values = [value for module in modules for value in vars(module).values()]
     for kind in dict.fromkeys(value for value in values if isinstance(value, type)):
@@ -123,7 +122,7 @@ def run(folder: str, name: str) -> str:
         try:
             code = process.wait(TEST_TIMEOUT_S)
             wait_until(lambda: not processes_of(name))
-        except (subprocess.TimeoutExpired, AssertionError):
+        except subprocess.TimeoutExpired, AssertionError:
             for pid in processes_of(name):
                 os.kill(pid, signal.SIGKILL)
             process.wait()

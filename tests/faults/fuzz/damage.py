@@ -66,7 +66,7 @@ def damage_frame(dice, frame):
         try:
             value = msgpack.unpackb(frame, strict_map_key=False)
             return msgpack.packb(damage_value(dice, value))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             pass  # it is not msgpack
     return damage_bytes(dice, frame)
 

@@ -1,9 +1,10 @@
-"""The target for what the HTTP gateway decodes itself. Its web server parses the protocol."""
+"""The target for the headers and body of a function call. The web server parses the protocol."""
 
 from types import SimpleNamespace
 
+from balancer.errors.handler import BadRequest, http_status_of
+from balancer.protocol.bodies.http_call import head_of, read_http_call
 from balancer.system.text.advice import as_flag
-from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.function_requests import _pack
 from balancer.web.gateway.http_request import read_body, read_options
 from balancer.web.gateway.http_response import Refusal
@@ -12,6 +13,7 @@ from balancer.web.gateway.streamed_response import accepted_format
 from balancer.web.guards import Guard, _read_token
 from balancer.web.http_exchange import HttpExchange
 from balancer.web.request_parser import _with_repeated
+from balancer.worker.contract.contract import Contract, Outside
 from tests.faults.fuzz.damage import cut, damage_bytes
 
 HEADERS = [
@@ -30,6 +32,7 @@ WORDS = [
     *(b"NaN", b"inf", b"-", b"e999", b"9" * 30, b"9" * 5000, b"\\ud800", b"\xed\xa0\x80"),
     *(b"[" * 5000, b"[" * 600 + b"]" * 600, b"\xff", b"\xef\xbb\xbf", "²".encode(), b";", b","),
 ]
+CONTRACT = Contract(lambda request: None, is_batch=False, has_chunks=False)
 
 
 def http(dice):
@@ -71,9 +74,11 @@ async def _read_request(exchange, sent):
         options = read_options(exchange.headers, max_s=300.0)
         timeout_s = options.pop("timeout_s", None) or 30.0
         body, kind = await read_body(exchange, memory), exchange.headers.get(b"content-type", b"")
-        payload = await Signature().payload_of(body, kind, b"")
-        packed = _pack(payload, False, "", timeout_s, options)
+        packed = _pack(head_of(kind, b"", len(body)) + body, "", timeout_s, options)
         assert 0 < packed.timeout_s <= 300, options
+        CONTRACT.arguments_from(Outside(read_http_call(packed.payload), is_http=True))
+    except BadRequest as error:
+        sent.append(SimpleNamespace(status=http_status_of(error)))
     except Refusal as refusal:
         sent.append(refusal.response())
     memory.release(exchange)

@@ -4,6 +4,7 @@ import math
 import re
 
 from balancer.errors import error_for
+from balancer.protocol.default_limits import Limits
 from balancer.protocol.values.payloads import unpack_value
 from balancer.protocol.vocabulary import Outcome, WorkerId, WorkerReply
 from balancer.protocol.wire import worker_messages, worker_reply
@@ -13,7 +14,7 @@ from balancer.protocol.wire.reply import decode_reply, read_welcome
 from balancer.protocol.wire.request_names import suffix_for
 from balancer.protocol.wire.task import Task
 from balancer.protocol.wire.worker_messages import continues_stream, time_limit_s
-from balancer.router.clients.reply_encoding import encode_answer, encode_welcome, shorten
+from balancer.router.clients.reply_encoding import encode_answer, encode_welcome
 from balancer.router.links import pongs
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.damage import damage_frame, damage_message
@@ -31,7 +32,7 @@ def requests(dice):
     assert header.priority in (0, 1, 2), header
     for duration_s in (header.timeout_s, header.try_timeout_s):
         assert duration_s is None or 0 <= duration_s < math.inf, header
-    assert decode_reply(encode_welcome("run", header.id)).id == header.id
+    assert decode_reply(encode_welcome("run", header.id, Limits(), True)).id == header.id
     if header.caller_id:
         assert re.fullmatch(r"@[\w.~%=+:-]{1,128}", suffix_for(header.caller_id), re.ASCII)
     task = worker_messages.decode_task(worker_messages.encode_task(Task(payload, "id", 1, 1.0)))
@@ -75,7 +76,6 @@ def _read_worker_reply(dice):
         frame = encode_answer(answer, "a-1", 1, (), dice.choice((None, b"id")))
         reply = decode_reply(frame, unpack_value)
         assert (reply.worker, reply.status) in (("a-1", answer.status), ("a-1", 502)), reply
-        assert decode_reply(shorten(frame)).reason == "unread"
     return bool(answers)
 
 
@@ -83,7 +83,7 @@ def replies(dice):
     """Check that a client makes a result or an error of any reply, also with typed values."""
     answer = WorkerReply(Outcome.ANSWER, 200, dice.choice(samples.payloads()))
     frames = [encode_answer(answer, "a-1", 1, (), None), samples.REFUSAL]
-    [frame] = dice.choices([*frames, encode_welcome("run", None, 100)], (8, 1, 1))
+    [frame] = dice.choices([*frames, encode_welcome("run", None, Limits(), True)], (8, 1, 1))
     frame = damage_frame(dice, frame)
     read_welcome(frame)
     try:

@@ -79,7 +79,7 @@ CONTAINMENT: dict[str, Slips] = {
             "is_unusable and self.will_serve(worker, state)",
             "is_unusable",
         ),
-        "suspects: an overdue worker is not at risk": ("CONNECTING, OVERDUE}", "CONNECTING}"),
+        "suspects: an overdue worker is not at risk": ("CONNECTING, State.OVERDUE}", "CONNECTING}"),
         "suspects: the reply to one does not let the next go": (
             "worker.id.lane):\n            self._note_change(pool)",
             "worker.id.lane):\n            pass",

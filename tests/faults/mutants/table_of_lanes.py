@@ -193,7 +193,7 @@ LANES: dict[str, Slips] = {
     },
     "outcomes/replies.py": {
         "lanes: the reply of a cancelled lane counts": (
-            "if worker.state is CANCELLED:",
+            "if worker.state is State.CANCELLED:",
             "if False:",
         ),
         "lanes: a closing process excludes its slot": ("lanes.is_closing or ", ""),

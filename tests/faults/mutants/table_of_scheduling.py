@@ -25,7 +25,7 @@ SCHEDULING: dict[str, Slips] = {
             "dict[Request, None]()",
         ),
         "a free worker is served only while the queue has no bytes": (
-            "while queue.places and worker.state is IDLE:",
+            "while queue.places and worker.state is State.IDLE:",
             "while not queue.size_bytes:",
         ),
     },

@@ -238,7 +238,7 @@ class Holdings:
     resident_bytes: dict[str, int]
 
     @staticmethod
-    def of(cluster: LaunchedCluster) -> "Holdings":
+    def of(cluster: LaunchedCluster) -> Holdings:
         launcher = cluster.launcher.pid
         (balancer,) = children_of(launcher, "balancer.router")
         (template,) = templates_of(launcher)
@@ -251,7 +251,7 @@ class Holdings:
             {name: size.resident_bytes for name, size in sizes.items()},
         )
 
-    def beyond(self, earlier: "Holdings") -> Iterator[str]:
+    def beyond(self, earlier: Holdings) -> Iterator[str]:
         if pids := self.pids - earlier.pids:
             yield f"the processes {pids} are new"
         if files := self.files - earlier.files:

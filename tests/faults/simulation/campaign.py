@@ -2,7 +2,6 @@
 
 import gc
 import os
-import sys
 from collections import Counter
 from collections.abc import Callable, Set
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
@@ -45,7 +44,7 @@ class Tally:
         self.outcomes.update(result.outcomes)
         self.situations.update(result.situations)
 
-    def merge(self, other: "Tally") -> None:
+    def merge(self, other: Tally) -> None:
         self.seeds += other.seeds
         self.requests += other.requests
         self.steps += other.steps
@@ -106,4 +105,4 @@ def collect_garbage_rarely() -> None:
 
 
 def usable_cores() -> int:
-    return len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
+    return os.process_cpu_count() or 1

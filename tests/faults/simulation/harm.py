@@ -39,7 +39,7 @@ _UNLIMITED = {"queue_limit": 100_000, "client_limit": 100_000, "deadline_max_s":
 _NO_SHEDDING = Mutant(
     "no shedding",
     "scheduling/wait_timers.py",
-    "record_missed_deadline(request, self._core, self._requests.queue, now)",
+    "record_missed_deadline(request, self._core, self._requests.queue)",
     "pass",
 )
 

@@ -10,9 +10,6 @@ world simpler, which ``shrinking.py`` relies on.
 
 from collections.abc import Iterator, Mapping, Sequence
 from random import Random
-from typing import TypeVar
-
-T = TypeVar("T")
 
 Recording = dict[str, list[int]]
 """The decisions of each track, without the zeros at its end."""
@@ -43,7 +40,7 @@ class Track:
     def between(self, low: int, high: int) -> int:
         return low + self.below(high - low + 1)
 
-    def choice(self, options: Sequence[T]) -> T:
+    def choice[T](self, options: Sequence[T]) -> T:
         """Return one of the options. Put the simplest first, and repeat one to make it likelier."""
         return options[self.below(len(options))]
 

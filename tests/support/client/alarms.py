@@ -9,8 +9,9 @@ class Interrupted(RuntimeError):
     """Of a kind that the locks of Python raise, too."""
 
 
-class CtrlC(KeyboardInterrupt):
-    """Unlike ``Interrupted``, it is no ``Exception``."""
+class CtrlC(BaseException):
+    """Unlike ``Interrupted``, it is no ``Exception``. Nor is it a KeyboardInterrupt: if pyzmq
+    prints one that it cannot raise, Python ends with status 130, although all tests pass."""
 
 
 @contextmanager

@@ -76,7 +76,7 @@ def marked(variable: str) -> list[int]:
 
 
 @contextmanager
-def held(pid: int) -> Iterator["Target"]:
+def held(pid: int) -> Iterator[Target]:
     """Hold on to a process, so that a signal does not reach a later one with the same pid."""
     try:
         process = psutil.Process(pid)
@@ -106,7 +106,7 @@ class Target:
             _, hard = resource.prlimit(self.pid, resource.RLIMIT_NOFILE)
             limit = size_of(self.pid).descriptors + spare
             resource.prlimit(self.pid, resource.RLIMIT_NOFILE, (limit, hard))
-        except (ProcessLookupError, FileNotFoundError):
+        except ProcessLookupError, FileNotFoundError:
             return False
         return True
 

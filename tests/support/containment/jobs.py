@@ -119,6 +119,7 @@ class Jobs:
         if os.environ.get("CLOSE_FAILS"):
             raise RuntimeError("close() fails")
 
+    @task
     def wait_for_programs(self, folder):
         start_programs(folder)
         try:
@@ -130,6 +131,7 @@ class Jobs:
             subprocess.run(["sleep", "0.02"], check=True)
             Path(folder, "unwound").write_text(f"running: {running}")
 
+    @task
     def use_temp_dir_in_fork(self, is_made):
         if is_made:
             current().temp_dir.touch()
@@ -145,6 +147,7 @@ class Jobs:
         with open(reading_end) as pipe:
             return pipe.read()
 
+    @task
     def pid(self, request):
         return os.getpid()
 
@@ -186,15 +189,18 @@ class Jobs:
         finally:
             Path(folder, "input").unlink()
 
+    @task
     def hang_at_first(self, folder):
         if current().attempt == 1:
             with working(folder):
                 hang("")
         return "done"
 
+    @task
     def hang_at_first_in_stream(self, folder):
         yield self.hang_at_first(folder)
 
+    @task
     def hang_beside_threads(self, folder):
         (pids := Path(folder, "pids")).touch()
         for target in (read_from_program, watch_worker):
@@ -208,11 +214,13 @@ class Jobs:
             running = [*filter(is_running, pids.read_text().split())]
             Path(folder, "unwound").write_text(f"{len(running)} running")
 
+    @task
     def list_temp_dir(self, folder):
         before = os.listdir(current().temp_dir)
         write_temp_file(folder)
         return [before, os.listdir(current().temp_dir)]
 
+    @task
     def stream_temp_dir(self, folder):
         write_temp_file(folder)
         for _ in range(2):
@@ -233,6 +241,7 @@ class Jobs:
                     time.sleep(600)
             time.sleep(600)
 
+    @task
     def share_memory(self, folder):
         """Use 60 MiB in four processes, and map a file of 200 MiB, for several checks."""
         kept = grow(60)

@@ -58,7 +58,7 @@ class Call:
     was_neighbour: bool = False
     """True if it was in a process that another request crashed or blocked."""
 
-    def fresh(self) -> "Call":
+    def fresh(self) -> Call:
         return replace(self, status=0, ended_at=0.0, began_at=[], was_neighbour=False)
 
 

@@ -19,9 +19,11 @@ class Trip(BaseModel):
 
 
 class Api:
+    @task
     def size(self, picture: bytes) -> tuple[int, int]:
         return len(picture), picture[0]
 
+    @task
     def reverse(self, picture: bytes) -> bytes:
         return picture[::-1]
 
@@ -53,6 +55,7 @@ class Api:
     def total(self, numbers: list[int], start: int = 0) -> int:
         return sum(numbers, start)
 
+    @task
     def shout(self, words: list[str]) -> list[str]:
         return [word.upper() for word in words]
 
@@ -60,12 +63,15 @@ class Api:
     def pad(self, text: str, side: Literal["left", "right"]) -> str | None:
         return f" {text}" if side == "left" else f"{text} "
 
+    @task
     def upto(self, end: int) -> Iterator[int]:
         yield from range(end)
 
+    @task
     def echo(self, request):
         return request
 
+    @task
     def sizes(self, files: list[bytes]) -> list[int]:
         return [*map(len, files)]
 

@@ -27,6 +27,7 @@ def named(request: Any) -> str:
 class Api:
     """A method for each thing that a response can show."""
 
+    @task
     def echo(self, request: Any) -> Any:
         """Return the <request>."""
         return request
@@ -35,39 +36,50 @@ class Api:
     def repeat(self, text: str, times: int, gap: str = "") -> str:
         return gap.join([text] * times)
 
+    @task
     def type_of(self, request: bytes | None) -> str:
         return type(request).__name__
 
+    @task
     def caller(self, request: None) -> list[str | None]:
         return [current().id, current().caller_id]
 
+    @task
     def picture(self, request: str) -> bytes:
         return request.encode()
 
+    @task
     def thumbnails(self, request: list[str]) -> dict[str, Any]:
         return {name: name.encode() for name in request}
 
+    @task
     def chunks(self, request: int) -> Iterator[int]:
         yield from range(request)
 
+    @task
     def nothing(self, request: float) -> float:
         return math.nan
 
+    @task
     def fail(self, request: str) -> None:
         raise ValueError(request)
 
+    @task
     def crash_once(self, request: Any) -> int:
         if current().attempt == 1:
             os.kill(os.getpid(), signal.SIGKILL)
         return current().attempt
 
+    @task
     def crash(self, request: Any) -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
+    @task
     def sleep(self, request: float) -> float:
         time.sleep(request)
         return request
 
+    @task
     def hold(self, request: str) -> str:
         """Write to the file, and return its path once there is a file ``release`` beside it."""
         with Path(request).open("a") as file:
@@ -76,6 +88,7 @@ class Api:
             time.sleep(0.01)
         return request
 
+    @task
     def write_down(self, request: list[str]) -> None:
         path, text = request
         with Path(path).open("a") as file:

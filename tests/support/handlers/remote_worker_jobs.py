@@ -12,15 +12,19 @@ from balancer import current, task
 
 
 class Jobs:
+    @task
     def echo(self, request):
         return request
 
+    @task
     def pid(self, request):
         return os.getpid()
 
+    @task
     def remaining_s(self, request):
         return current().remaining_s()
 
+    @task
     def sleep(self, seconds):
         time.sleep(seconds)
         return os.getpid()
@@ -30,22 +34,27 @@ class Jobs:
         signal.signal(signal.SIGALRM, signal.SIG_IGN)
         time.sleep(600)
 
+    @task
     def wait_for(self, path):
         Path(f"{path}.begun").touch()
         while not os.path.exists(path):
             time.sleep(0.01)
         return "finished"
 
+    @task
     def spin(self, path):
         Path(path).touch()
         return re.match(r"(a+)+$", "a" * 80 + "b")
 
+    @task
     def spin_once(self, path):
         return "answered" if os.path.exists(path) else self.spin(path)
 
+    @task
     def count(self, number):
         yield from range(number)
 
+    @task
     def append(self, path):
         with open(path, "a") as file:
             file.write("x")

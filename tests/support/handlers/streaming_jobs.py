@@ -23,18 +23,22 @@ def _decorated(function: Any) -> Any:
 class Jobs:
     """Each method serves the route of its name."""
 
+    @task
     def count(self, request: int) -> Iterator[int]:
         yield from range(request)
 
+    @task
     @_decorated
     def count_decorated(self, request: int) -> Iterator[int]:
         yield from range(request)
 
+    @task
     async def count_async(self, request: int) -> AsyncIterator[int]:
         for number in range(request):
             await asyncio.sleep(0)
             yield number
 
+    @task
     def write_end(self, path: str) -> Iterator[int]:
         """Yield numbers without an end. Write a file when the generator is closed."""
         number = 0
@@ -45,6 +49,7 @@ class Jobs:
         finally:
             Path(path).write_text(f"closed after {number}")
 
+    @task
     async def write_end_async(self, path: str) -> AsyncIterator[int]:
         try:
             while True:
@@ -53,22 +58,27 @@ class Jobs:
             await asyncio.sleep(0)
             Path(path).write_text("closed")
 
+    @task
     def describe(self, request: int) -> Iterator[Any]:
         for _ in range(request):
             yield current().id, current().attempt, current().remaining_s()
 
+    @task
     def fail_after(self, request: int) -> Iterator[int]:
         yield from range(request)
         raise ValueError("no more rows")
 
+    @task
     def yield_range(self, request: int) -> Iterator[Any]:
         yield request
         yield range(2)
 
+    @task
     def die_after(self, request: int) -> Iterator[int]:
         yield from range(request)
         os.kill(os.getpid(), signal.SIGKILL)
 
+    @task
     def die_once(self, path: str) -> Iterator[int]:
         """Die before the first chunk, unless another worker has done that."""
         if not Path(path).exists():
@@ -76,6 +86,7 @@ class Jobs:
             os.kill(os.getpid(), signal.SIGKILL)
         yield from range(3)
 
+    @task
     def pause(self, request: list[float]) -> Iterator[float]:
         """Take so many seconds for each chunk."""
         for pause_s in request:
@@ -93,6 +104,7 @@ class Jobs:
         yield [time.monotonic()]
         yield [current().deadline]
 
+    @task
     def wait_then_hang(self, path: str) -> Iterator[int]:
         """Yield one chunk when the file exists, and never a second one."""
         Path(f"{path}.begun").touch()
@@ -101,32 +113,39 @@ class Jobs:
         yield 0
         time.sleep(600)
 
+    @task
     def fill(self, request: list[int]) -> Iterator[bytes]:
         """Yield so many chunks of so many bytes."""
         count, size_bytes = request
         for _ in range(count):
             yield os.urandom(size_bytes)
 
+    @task
     def decline_late(self, request: int) -> Iterator[int]:
         yield request
         raise Decline
 
+    @task
     def measure(self, request: str) -> Iterator[Any]:
         yield len(request)
         yield request[0]
 
+    @task
     def fail_at_end(self, request: int) -> Iterator[int]:
         try:
             yield request
         finally:
             raise OSError("cannot close")
 
+    @task
     def decline(self, request: Any) -> Iterator[int]:
         raise Decline
         yield request
 
+    @task
     def double(self, request: Any) -> Any:
         return 2 * request
 
+    @task
     def pid(self, request: Any) -> int:
         return os.getpid()

@@ -72,6 +72,7 @@ class Methods:
         time.sleep(request)
         return "slept"
 
+    @task
     def echo(self, request: Any) -> Any:
         return request
 

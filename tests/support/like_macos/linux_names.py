@@ -14,8 +14,7 @@ LINUX_NAMES = {
     "sched_setparam sched_param sched_rr_get_interval SCHED_BATCH SCHED_IDLE SCHED_RESET_ON_FORK "
     "fdatasync posix_fallocate posix_fadvise POSIX_FADV_* copy_file_range splice SPLICE_* RWF_* "
     "getrandom getresuid getresgid setresuid setresgid getxattr setxattr listxattr removexattr "
-    "unshare setns CLONE_* O_TMPFILE O_PATH O_DIRECT O_NOATIME"
-    + (" waitid" if sys.version_info < (3, 13) else ""),
+    "unshare setns CLONE_* O_TMPFILE O_PATH O_DIRECT O_NOATIME",
     "select": "epoll EPOLL* POLLRDHUP POLLMSG",
     "_signal": "SIGRTMIN SIGRTMAX SIGPWR SIGPOLL SIGCLD SIGSTKFLT pidfd_send_signal sigwaitinfo "
     "sigtimedwait",
@@ -42,8 +41,7 @@ def hide(package_folders: list[str]) -> None:
         hidden = dict.fromkeys(_matching(module, patterns.split()))
         replaced = {"getrusage": _in_bytes(module.getrusage)} if module_name == "resource" else {}
         _replace(module, hidden | replaced, libraries)
-    if hasattr(os, "process_cpu_count"):  # on Linux, it uses the hidden sched_getaffinity
-        os.process_cpu_count = os.cpu_count
+    os.process_cpu_count = os.cpu_count  # on Linux, it uses the hidden sched_getaffinity
     _replace(sys, {"platform": "darwin"}, libraries)
     sys.addaudithook(_refuse_linux)
     for name in ("stat", "lstat", "readlink"):  # they raise no audit event

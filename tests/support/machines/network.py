@@ -10,7 +10,6 @@ names, so they end with their last process, and any number of networks can exist
 have the files, the process ids and the clock of this machine.
 """
 
-import ctypes
 import os
 import shutil
 import signal
@@ -23,7 +22,6 @@ from tests.support.processes import PROJECT
 from tests.support.waiting import wait_until
 
 PACKAGES = {"ip": "iproute2", "nft": "nftables", "unshare": "util-linux", "nsenter": "util-linux"}
-_CLONE_NEWNET = 0x40000000
 
 
 @cache
@@ -81,11 +79,11 @@ class Namespace:
         """Move the calling thread here. Sockets and threads that it creates stay here. A ZeroMQ
         context connects from the namespace in which it got its first socket."""
         with open("/proc/thread-self/ns/net") as before, open(self._path) as here:
-            _set_namespace(here)
+            os.setns(here, os.CLONE_NEWNET)
             try:
                 yield
             finally:
-                _set_namespace(before)
+                os.setns(before, os.CLONE_NEWNET)
 
     def pids(self):
         """Return the running processes that were started here, and their descendants."""
@@ -191,8 +189,3 @@ class Network:
         self.hosts.append(host := Host(self.switch, len(self.hosts) + 1))
         host.connect()
         return host
-
-
-def _set_namespace(file):
-    if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), _CLONE_NEWNET):  # os has it from 3.12
-        raise OSError(ctypes.get_errno(), "setns failed")

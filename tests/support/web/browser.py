@@ -1,7 +1,5 @@
 """A real Chromium without a screen, driven as a person would drive it."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager

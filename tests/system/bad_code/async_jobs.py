@@ -16,6 +16,7 @@ class AsyncJobs:
                 hang("")
             await asyncio.Event().wait()
 
+    @task
     async def list_temp_dir(self, folder):
         write_temp_file(folder)
         await asyncio.sleep(0.05)

@@ -8,7 +8,7 @@ import threading
 import time
 from pathlib import Path
 
-from balancer import current, replace_worker
+from balancer import current, replace_worker, task
 from tests.support.containment import jobs
 
 
@@ -44,39 +44,49 @@ class Jobs(jobs.Jobs):
         if self._closed_file:
             self._closed_file.touch()
 
+    @task
     def release(self, _):
         return self._release
 
+    @task
     def variables(self, names):
         return {name: name in os.environ for name in names}
 
+    @task
     def arguments_and_input(self, _):
         return [sys.argv[1:], sys.stdin.read()]
 
+    @task
     def say(self, text):
         print(text)
         return True
 
+    @task
     def remaining_s(self, _):
         return current().remaining_s()
 
+    @task
     def leak(self, mib):
         self._kept = b"x" * (mib * jobs.MIB)
         return os.getpid()
 
+    @task
     def exhaust_memory(self, folder):
         begin(folder)
         self._kept = jobs.grow(300)
         jobs.hang("")
 
+    @task
     def spin(self, folder):
         begin(folder)
         jobs.hang("in C")
 
+    @task
     def spin_with_programs(self, folder):
         jobs.start_programs(folder)
         self.spin(folder)
 
+    @task
     def crash_once(self, folder):
         """Crash in the first run. In the second, tell which programs of the first still run."""
         if not (pids := Path(folder, "pids")).exists():
@@ -84,22 +94,26 @@ class Jobs(jobs.Jobs):
             os.kill(os.getpid(), signal.SIGSEGV)
         return {"running": [*filter(jobs.is_running, pids.read_text().split())]}
 
+    @task
     def spoil(self, _):
         self._is_broken = True
         return os.getpid()
 
+    @task
     def predict(self, _):
         if self._is_broken:
             raise RuntimeError("CUDA error")
         time.sleep(0.02)
         return os.getpid()
 
+    @task
     def start_endless_thread(self, must_replace):
         threading.Thread(target=threading.Event().wait, daemon=False).start()
         if must_replace:
             replace_worker("the device is gone")
         return os.getpid()
 
+    @task
     def prepare_end(self, folder):
         """Start programs, and have each step of an ordinary end leave a file."""
 
@@ -113,6 +127,7 @@ class Jobs(jobs.Jobs):
         atexit.register(Path(folder, "atexit.done").touch)
         return os.getpid()
 
+    @task
     def wait_for_gate(self, folder):
         begin(folder)
         while not Path(folder, "gate").exists():

@@ -4,13 +4,9 @@ import signal
 import subprocess
 import sys
 
-import pytest
-
 from balancer import Cluster
 from tests.support.waiting import NEVER_S, PATIENCE_S
 from tests.system.bad_code.fork_and_timer_jobs import Sampled, terminate_at_once
-
-pytestmark = pytest.mark.oldest_python
 
 FORKS_DURING_THE_START = """
 import os, sys, threading, time

@@ -9,10 +9,9 @@ import pytest
 from tests.support.processes import PROJECT
 from tests.system.bad_code.kinds_of_workers import IN_CLUSTER, OF_APP, OF_EXECUTOR, results_in
 
-pytestmark = [
-    pytest.mark.skipif(sys.platform != "linux", reason="the table names the signals of Linux"),
-    pytest.mark.oldest_python,
-]
+pytestmark = pytest.mark.skipif(
+    sys.platform != "linux", reason="the table names the signals of Linux"
+)
 
 MODULE = "tests.system.bad_code.surroundings"
 KEPT = {"SIGSEGV", "SIGBUS", "SIGFPE", "SIGILL", "forked child"}

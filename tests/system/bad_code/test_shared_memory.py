@@ -10,10 +10,7 @@ from balancer import Cluster
 from tests.support.containment.clusters import local
 from tests.support.waiting import wait_until
 
-pytestmark = [
-    pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/shm"),
-    pytest.mark.oldest_python,
-]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/shm")
 
 BLOCKS = Path("/dev/shm")
 

@@ -20,9 +20,11 @@ def show(request):
 
 
 class Jobs:
+    @task
     def show(self, request):
         return show(request)
 
+    @task
     async def show_later(self, request):
         await asyncio.sleep(0)
         return show(request)
@@ -31,29 +33,36 @@ class Jobs:
     def scale(self, number: int, factor: int = 2):
         return number * factor
 
+    @task
     def reuse(self, request):
         shared[:] = [request]
         return shared
 
+    @task
     def note(self, path):
         Path(path).touch()
 
+    @task
     def files(self, name):
         (current().temp_dir / name).touch()
         return os.listdir(current().temp_dir)
 
+    @task
     async def files_later(self, name):
         return self.files(name)
 
+    @task
     def request_id(self, request):
         return current().id
 
+    @task
     def act(self, request):
         errors = {"decline": Decline, "bad": BadRequest("no"), "raise": KeyError("no")}
         if request in errors:
             raise errors[request]
         return bytes(600) if request == "large" else request
 
+    @task
     def count(self, number):
         yield from range(number)
 

@@ -24,6 +24,7 @@ def swallowing_errors(function):
 
 
 class Methods:
+    @task
     def show(self, first=None, /, *more, key="k", timeout=0, **others):
         return [first, [*more], key, timeout, others]
 
@@ -32,12 +33,15 @@ class Methods:
     def power(self, base, exponent=2):
         return base**exponent
 
+    @task
     def length(self, value):
         return len(value)
 
+    @task
     def count(self, end, step=1):
         yield from range(0, end, step)
 
+    @task
     def die_once(self, value, *, times=1):
         if current().attempt == 1:
             os._exit(1)

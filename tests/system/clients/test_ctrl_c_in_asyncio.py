@@ -10,8 +10,6 @@ from tests.support.fakes.fake_balancer import balancing, silence
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.oldest_python
-
 SCRIPT = [sys.executable, "-m", "tests.system.clients.interrupted_script"]
 
 

@@ -9,8 +9,6 @@ import pytest
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.oldest_python
-
 
 @pytest.mark.parametrize(
     "program",

@@ -9,9 +9,7 @@ from tests.support.fakes.fake_balancer import balancing
 from tests.support.processes import PROJECT
 from tests.support.waiting import NEVER_S
 
-pytestmark = pytest.mark.oldest_python
-
-# From 3.12 on, Python warns of a fork in a process with threads.
+# Python warns of a fork in a process with threads.
 SCRIPT = [sys.executable, "-Wignore:This process", "-m", "tests.system.clients.short_of_resources"]
 
 

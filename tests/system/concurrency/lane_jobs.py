@@ -52,6 +52,7 @@ def misbehave(request):
 
 
 class Jobs:
+    @task
     async def wait(self, request):
         note(request, "begun")
         misbehave(request)
@@ -63,6 +64,7 @@ class Jobs:
             raise
         return report(request)
 
+    @task
     def wait_in_thread(self, request):
         note(request, "begun")
         misbehave(request)
@@ -70,14 +72,17 @@ class Jobs:
             time.sleep(0.02)
         return report(request)
 
+    @task
     async def wait_by_to_thread(self, request):
         return await asyncio.to_thread(self.wait_in_thread, request)
 
+    @task
     async def wait_by_anyio(self, request):
         import anyio.to_thread  # most tests need not wait for this import
 
         return await anyio.to_thread.run_sync(self.wait_in_thread, request)
 
+    @task
     async def nap(self, request):
         misbehave(request)
         await asyncio.sleep(request.get("s", 0.02))
@@ -88,6 +93,7 @@ class Jobs:
         await asyncio.sleep(3600)
         return "late"
 
+    @task
     async def count(self, request):
         try:
             for number in range(request["to"]):
@@ -96,6 +102,7 @@ class Jobs:
         finally:
             note(request, "closed")
 
+    @task
     def count_in_thread(self, request):
         try:
             for number in range(request["to"]):

@@ -68,7 +68,7 @@ def wait_until_cut(response):
     def is_cut():
         try:
             return not response.read1()
-        except (IncompleteRead, ConnectionError):
+        except IncompleteRead, ConnectionError:
             return True
 
     wait_until(is_cut, what="the end of a stream")

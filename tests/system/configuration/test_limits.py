@@ -87,6 +87,19 @@ def test_a_request_above_client_limit_gets_a_429(small, clients, gate):
     assert clients[0].ask({}).status == 200
 
 
+def test_a_flood_of_429s_leaves_one_line_in_the_log(gate):
+    with (
+        LaunchedCluster(*ONE_WORKER, "--client-limit", "1") as cluster,
+        asker(cluster.address) as client,
+    ):
+        held = hold(cluster, client, gate)
+        assert {reply.status for reply in client.ask_at_once(100, {})} == {429}
+        assert "raise client_limit" in cluster.wait_for_log("answered 429")
+        gate.open()
+        assert client.reply(held).status == 200
+    assert cluster.log().count("answered 429") == 1
+
+
 def test_a_request_above_queue_limit_gets_a_503(small, clients, gate):
     accepted = [(clients[0], hold(small, clients[0], gate))]
     accepted += [(client, client.send({})) for client in clients[:2] * 2]

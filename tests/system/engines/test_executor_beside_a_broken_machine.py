@@ -26,8 +26,6 @@ from tests.system.engines.dask_calls import (
     work,
 )
 
-pytestmark = pytest.mark.oldest_dask
-
 UNFIT = {"initializer": refuse_on, "initargs": ["bad"]}
 LEFT_OUT = "leaves out a Dask worker"
 

@@ -12,8 +12,6 @@ from tests.support.machines.dask_site import dask_site
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.engines.dask_calls import fail_at_first, hold, machine, pids_in
 
-pytestmark = pytest.mark.oldest_dask
-
 GPU = {"resources": {"GPU": 1}}
 
 

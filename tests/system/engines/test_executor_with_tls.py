@@ -8,8 +8,6 @@ from balancer import Executor
 from tests.support.fixtures.secured_cluster import write_files
 from tests.support.machines.dask_site import dask_site
 
-pytestmark = pytest.mark.oldest_dask
-
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory):

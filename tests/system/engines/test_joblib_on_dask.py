@@ -14,8 +14,6 @@ from tests.support.ports import free_port
 from tests.support.waiting import wait_until
 from tests.system.engines.dask_calls import hold, machine, pids_in
 
-pytestmark = pytest.mark.oldest_dask
-
 
 @pytest.fixture(autouse=True)
 def _one_local_cpu(monkeypatch):

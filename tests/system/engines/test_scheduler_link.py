@@ -12,7 +12,7 @@ from balancer.executor.pickles.pickling import Deferred, plain_dumps
 from tests.support.machines.dask_site import dask_site
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.exhaustive, pytest.mark.oldest_dask]
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture

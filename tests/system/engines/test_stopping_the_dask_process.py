@@ -45,8 +45,8 @@ asyncio.run(main())
 
 
 def test_a_stop_is_obeyed_if_it_arrives_together_with_a_reply_of_the_scheduler(tmp_path):
-    """On Python 3.11, ``asyncio.wait_for`` drops a cancellation that comes just before its result.
-    So the stop is sent 0 to 2 turns of the event loop before the reply."""
+    """A cancellation that comes just before a result is easily lost. So the stop is sent 0 to 2
+    turns of the event loop before the reply."""
     with dask_cluster(tmp_path) as dask:
         for turns in "012":
             command = [sys.executable, "-c", STOP_BEFORE_A_REPLY, dask.on, tmp_path, turns]

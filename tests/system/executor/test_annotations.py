@@ -1,13 +1,10 @@
-"""Functions that an Executor sends by value, with the annotations that each Python allows."""
+"""Functions that an Executor sends by value, with every kind of annotation."""
 
-import sys
 from textwrap import dedent
 
 import pytest
 
 from tests.system.executor.scripts import output_of
-
-pytestmark = pytest.mark.oldest_python
 
 START = """
 import balancer, dataclasses, threading, typing
@@ -18,68 +15,45 @@ if typing.TYPE_CHECKING:
 END = "\nwith balancer.Executor(1) as executor: print(executor.submit(job, [1, 2]).result())"
 
 PROGRAMS = {
-    "quoted name": ((3, 11), "def job(items: 'Sequence[int]'): return sum(items)"),
-    "alias": (
-        (3, 12),
-        """
+    "quoted name": "def job(items: 'Sequence[int]'): return sum(items)",
+    "alias": """
         type Ids = list[int]
         def job(ids: Ids): return sum(ids) * (job.__annotations__["ids"].__value__ == list[int])
         """,
-    ),
-    "generic alias in another": (
-        (3, 12),
-        """
+    "generic alias in another": """
         type Many[T] = list[T]
         type Ids = Many[int] | None
         def job[T](ids: Ids, more: Many[T] = ()): return sum(ids)
         """,
-    ),
-    "alias of an undefined name": (
-        (3, 12),
-        "type Ids = Sequence[int]\ndef job(ids: Ids): return sum(ids)",
-    ),
-    "alias of a closure": (
-        (3, 12),
-        """
+    "alias of an undefined name": "type Ids = Sequence[int]\ndef job(ids: Ids): return sum(ids)",
+    "alias of a closure": """
         def make():
             type Ids = list[int]
             def job(ids: Ids) -> Ids: return sum(ids)
             return job
         job = make()
         """,
-    ),
-    "undefined bounds": (
-        (3, 12),
-        """
+    "undefined bounds": """
         @dataclasses.dataclass
         class Box[T: Sequence]:
             items: T
         def job[T: (Sequence, int)](items: T): return sum(Box(items).items)
         """,
-    ),
-    "submodule that is not imported": (
-        (3, 14),
-        "import wsgiref\ndef job(items: wsgiref.types.WSGIEnvironment): return sum(items)",
-    ),
-    "undefined name in a recursive function": (
-        (3, 14),
-        """
+    "submodule that is not imported": """
+        import wsgiref
+        def job(items: wsgiref.types.WSGIEnvironment): return sum(items)
+        """,
+    "undefined name in a recursive function": """
         def job(items: Sequence[int], *, start=0):
             return items[0] + job(items[1:]) if items else start
         """,
-    ),
-    "undefined name in a closure": (
-        (3, 14),
-        """
+    "undefined name in a closure": """
         def make(factor):
             def job(items: Sequence[int]): return factor * sum(items)
             return job
         job = make(1)
         """,
-    ),
-    "undefined names in a class": (
-        (3, 14),
-        """
+    "undefined names in a class": """
         @dataclasses.dataclass
         class Node:
             items: Sequence[int]
@@ -87,13 +61,10 @@ PROGRAMS = {
             def total(self, more: Sequence[int] = ()) -> int: return sum(self.items)
         def job(items): return Node(items).total()
         """,
-    ),
 }
 
 
-@pytest.mark.parametrize(
-    "name", [name for name, (version, _) in PROGRAMS.items() if sys.version_info >= version]
-)
+@pytest.mark.parametrize("name", PROGRAMS)
 def test_a_function_of_a_script_without_a_guard_is_sent(tmp_path, name):
-    script = START + dedent(PROGRAMS[name][1]) + END
+    script = START + dedent(PROGRAMS[name]) + END
     assert output_of(tmp_path, {"job.py": script}, "job.py").splitlines() == ["3"]

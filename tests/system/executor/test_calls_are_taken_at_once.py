@@ -13,8 +13,6 @@ import pytest
 from balancer import Executor
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.oldest_python
-
 
 @pytest.fixture(scope="module")
 def executor():

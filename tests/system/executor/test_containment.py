@@ -24,7 +24,6 @@ from tests.system.executor.containment_calls import (
 from tests.system.executor.scripts import output_of
 
 pytestmark = [
-    pytest.mark.oldest_python,
     pytest.mark.skipif(sys.platform != "linux", reason="marks and memory_limit need Linux"),
     pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning"),
 ]

@@ -8,8 +8,6 @@ import pytest
 from balancer import Executor, WorkerDied
 from tests.system.executor import crashing_calls as calls
 
-pytestmark = pytest.mark.oldest_python
-
 
 def functions_in_error(crash, threads=3, depth=0):
     """Return the functions of ``crashing_calls`` that the error shows, in their order."""
@@ -21,9 +19,8 @@ def functions_in_error(crash, threads=3, depth=0):
 
 
 def test_a_crash_in_a_native_thread_shows_the_line_of_the_call_where_that_is_safe():
-    has_gil = getattr(sys, "_is_gil_enabled", lambda: True)()
-    is_safe = has_gil and sys.version_info[:3] != (3, 14, 0)
     shown = functions_in_error(calls.crash_in_native_thread)
+    is_safe = sys._is_gil_enabled()
     assert shown == (["crash_in_native_thread", "beside_idle_threads"] if is_safe else [])
 
 

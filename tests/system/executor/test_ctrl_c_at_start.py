@@ -9,8 +9,6 @@ import pytest
 
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.oldest_python
-
 PROGRAM = Path(__file__).with_name("interrupted_start.py")
 STARTS = [
     (point, method)

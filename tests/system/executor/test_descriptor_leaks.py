@@ -1,10 +1,7 @@
 """An Executor that has shut down holds no file descriptor."""
 
-import pytest
-
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.oldest_python
 SCRIPT = """
     import gc, os
     from balancer import Executor

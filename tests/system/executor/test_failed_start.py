@@ -8,8 +8,6 @@ import pytest
 from balancer import Executor
 from tests.support.handlers import calls
 
-pytestmark = pytest.mark.oldest_python
-
 
 def test_a_worker_that_cannot_start_can_write_its_log(tmp_path: Path) -> None:
     log = tmp_path / "log"

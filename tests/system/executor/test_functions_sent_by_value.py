@@ -6,8 +6,6 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = [pytest.mark.oldest_python, pytest.mark.oldest_dependencies]
-
 TOP = """
 import functools, logging, multiprocessing, os, sys
 from balancer import Executor

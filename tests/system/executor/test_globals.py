@@ -8,8 +8,6 @@ import pytest
 from balancer.executor.pickles.worker_globals import BOTH, HELD, SAME_NUMBERS
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.oldest_python
-
 START = """
 def run(function, *args):
     future = executor.submit(function, *args)
@@ -66,7 +64,7 @@ def test_a_cache_in_an_object_is_dropped_when_the_program_changes_it(tmp_path, r
 @pytest.mark.parametrize("has_guard", [True, False])
 def test_a_function_may_use_lazy_imports(tmp_path, has_guard):
     (tmp_path / "prices.py").write_text("rates = {'tea': 1}")
-    top = "__lazy_modules__ = ['html', 'prices']\nimport html\nfrom prices import rates"
+    top = "lazy import html\nlazy from prices import rates"
     body = """
         run(lambda: html.escape("<") + str(rates["tea"]))
         rates["tea"] = 2
@@ -75,15 +73,58 @@ def test_a_function_may_use_lazy_imports(tmp_path, has_guard):
     assert results_and_warnings(tmp_path, top, body, has_guard=has_guard) == (["&lt;1", "2"], [])
 
 
+@pytest.mark.parametrize("has_guard", [True, False])
+def test_a_function_may_use_lazily_imported_submodules(tmp_path, has_guard):
+    top = "lazy import email.utils, email.header, wsgiref.util\nimport wsgiref as gateway"
+    body = """
+        run(lambda: email.utils.unquote("<a>") + str(email.header.Header("b")))
+        run(lambda: gateway.util.is_hop_by_hop("te"))
+    """
+    assert results_and_warnings(tmp_path, top, body, has_guard=has_guard) == (["ab", "True"], [])
+
+
+def test_a_lazy_import_that_fails_refuses_only_the_functions_that_name_it(tmp_path):
+    top = """
+        lazy import charts
+        def annotated(numbers: charts.Series): return sum(numbers)
+    """
+    body = "run(lambda: charts.draw())\nrun(annotated, [1, 2])"
+    (refusal, result), _ = results_and_warnings(tmp_path, top, body, has_guard=False)
+    assert re.search("No module named 'charts'.* move it into the function", refusal)
+    assert result == "3"
+
+
+def test_a_module_that_goes_by_value_may_have_lazy_imports(tmp_path):
+    (tmp_path / "pages.py").write_text("lazy from html import escape")
+    top = "import cloudpickle, pages\ncloudpickle.register_pickle_by_value(pages)"
+    body = "run(lambda: pages.escape('<'))"
+    assert results_and_warnings(tmp_path, top, body, has_guard=False) == (["&lt;"], [])
+
+
+@pytest.mark.parametrize("has_guard", [True, False])
+def test_a_sentinel_keeps_its_identity(tmp_path, has_guard):
+    (tmp_path / "marks.py").write_text("END = sentinel('END')\ndef is_end(x): return x is END")
+    top = "from marks import END, is_end\nTOP = sentinel('TOP')\ndef is_top(x): return x is TOP"
+    body = """
+        LATE = sentinel("LATE", repr="<late>")
+        run(is_top, TOP)
+        run(is_end, END)
+        run(lambda given: (given is LATE, repr(given)), LATE)
+        print(executor.submit(lambda: [TOP, LATE, END]).result() == [TOP, LATE, END])
+    """
+    seen = results_and_warnings(tmp_path, top, body, has_guard=has_guard)
+    assert seen == (["True", "True", "(True, '<late>')", "True"], [])
+
+
 def test_a_lazy_import_in_a_workers_later_call_gives_no_warning(tmp_path):
-    top = "__lazy_modules__ = ['statistics']\nimport statistics"
+    top = "lazy import statistics"
     body = "run(abs, -1)\nrun(lambda: statistics.mean([1, 3]))"
     assert results_and_warnings(tmp_path, top, body) == (["1", "2"], [])
 
 
 def test_what_the_initializer_stores_in_a_lazy_import_stays(tmp_path):
     (tmp_path / "prices.py").write_text("rates = {}")
-    top = "__lazy_modules__ = ['prices']\nfrom prices import rates\ndef load(): rates['tea'] = 5"
+    top = "lazy from prices import rates\ndef load(): rates['tea'] = 5"
     body = "run(int)\nlen(rates)\nrun(lambda: rates)"
     assert results_and_warnings(tmp_path, top, body) == (["0", "{'tea': 5}"], [])
 

@@ -15,8 +15,6 @@ from tests.support.handlers import calls
 from tests.support.programs import program
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.oldest_python
-
 
 @pytest.fixture(scope="module")
 def executor():

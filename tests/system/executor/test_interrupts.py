@@ -12,8 +12,6 @@ from tests.support.client.alarms import Interrupted, handling, interrupt
 from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.oldest_python
-
 INTERRUPTS = 150
 
 

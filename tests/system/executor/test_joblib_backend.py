@@ -22,8 +22,6 @@ from tests.support.handlers import calls
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = [pytest.mark.oldest_python, pytest.mark.oldest_dependencies]
-
 SCRIPT = """
 from joblib import Parallel, delayed, parallel_config
 import balancer.joblib_backend

@@ -9,8 +9,6 @@ import pytest
 from tests.support.processes import python_path
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = [pytest.mark.oldest_python, pytest.mark.oldest_dependencies]
-
 SCRIPT = """
 import multiprocessing, os, _multiprocessing
 {preparation}

@@ -15,8 +15,6 @@ from tests.support.waiting import PATIENCE_S
 from tests.system.executor import standard_programs
 from tests.system.executor.standard_programs import PROGRAMS, UNSTATED
 
-pytestmark = pytest.mark.oldest_python
-
 METHODS = ["spawn", "forkserver", "fork"]
 OPTIONS_OF_GROUPS = {
     "plain": [],

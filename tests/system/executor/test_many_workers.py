@@ -18,10 +18,7 @@ from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.system.executor.containment_calls import start_program
 from tests.system.executor.scripts import output_of
 
-pytestmark = [
-    pytest.mark.oldest_python,
-    pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning"),
-]
+pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 needs_marks = pytest.mark.skipif(sys.platform != "linux", reason="marks need Linux")
 WORKERS = 12
 

@@ -17,8 +17,6 @@ from tests.system.executor.descriptor_calls import (
     use_and_crash_once,
 )
 
-pytestmark = pytest.mark.oldest_python
-
 
 def read_to_end(reader) -> list:
     values = []

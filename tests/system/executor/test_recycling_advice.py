@@ -4,7 +4,6 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.oldest_python
 LEFTOVER_THREAD = """
     import logging, os, sys, threading, time
     from balancer import Executor

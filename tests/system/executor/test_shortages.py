@@ -7,7 +7,6 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.oldest_python
 PROGRAMS = Path(__file__).with_name("shortage_programs.py")
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = [pytest.mark.oldest_python, pytest.mark.short_limit]
+pytestmark = pytest.mark.short_limit
 
 SLOW = """
 import multiprocessing, time

@@ -6,8 +6,6 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.oldest_python
-
 PROGRAM = """
 import sys
 

@@ -11,8 +11,6 @@ from tqdm.contrib.concurrent import process_map
 from balancer import Executor
 from tests.support.handlers import calls
 
-pytestmark = pytest.mark.oldest_python
-
 
 def test_tqdm_shows_progress(monkeypatch: pytest.MonkeyPatch) -> None:
     """``process_map`` creates its own pool, and gives the workers a lock."""

@@ -1,10 +1,6 @@
 """Calls and results that take a rare way through an Executor. Each test runs a script."""
 
-import pytest
-
 from tests.system.executor.scripts import output_of
-
-pytestmark = pytest.mark.oldest_python
 
 
 def test_a_result_that_is_sent_by_value_keeps_the_classes_of_the_script(tmp_path):

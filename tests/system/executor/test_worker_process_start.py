@@ -12,8 +12,6 @@ from balancer import Executor
 from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.oldest_python
-
 
 def test_an_initializer_that_fails_says_why() -> None:
     with Executor(1, initializer=calls.refuse, initargs=(3,)) as executor:

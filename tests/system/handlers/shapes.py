@@ -76,7 +76,11 @@ class OneBareTask:
         return "private"
 
 
-class TwoMethods(OneMethod):
+class TwoMethods:
+    @task
+    def predict(self, number):
+        return number * 2
+
     @task
     def refresh(self):
         return "refreshed"

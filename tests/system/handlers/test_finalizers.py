@@ -20,8 +20,6 @@ from tests.support.ports import free_port
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.oldest_python
-
 WRITTEN_BY_IMPORT = ("text", "binary", "csv", "stdio", "logging")
 OTHERS = ("gzip", "zip", "__del__", "cycle", "atexit", "finalize", "thread")
 HANDLER = "tests.system.handlers.buffering:Rows"

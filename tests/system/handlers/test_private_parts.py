@@ -14,8 +14,6 @@ from balancer.worker.lanes.thread_jobs import ThreadJobs
 from balancer.worker.lanes.threads import LaneThread
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.oldest_python
-
 IDLE = """
 from balancer.worker.lifetime.background_work import background_work
 assert not (work := background_work()), work"""

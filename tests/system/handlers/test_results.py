@@ -107,6 +107,6 @@ def test_an_exception_in_the_list_is_the_error_of_its_request_alone():
         assert cluster.call("seen") == len(requests) + 1
         assert cluster.call("later") == "now"
     kinds = [str, BadRequest, HandlerError, HandlerError, Unavailable, str] * 5
-    assert all(map(isinstance, results, kinds)), results
+    assert all(map(isinstance, results, kinds, strict=True)), results
     texts = ["a", "too odd", "KeyError: 'lost'", "ZeroDivisionError", "", "b"] * 5
     assert all(text in str(result) for text, result in zip(texts, results, strict=True))

@@ -57,5 +57,9 @@ class Examples:
         return "ran"
 
     @task
-    def untyped(self, width, size: tuple[int, int], options: dict):
+    def untyped(self, width, size: list, options: dict):
+        return "ran"
+
+    @task
+    def converted(self, size: tuple[int, int], order: Order):
         return "ran"

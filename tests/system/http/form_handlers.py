@@ -47,9 +47,11 @@ class Forms:
     def scale(self, image: bytes, width: int = 3, mask: bytes | None = None):
         return repr((image, width, mask))
 
+    @task
     def whole(self, request):
         return repr(request)
 
+    @task
     def one_file(self, picture: bytes):
         return repr(picture)
 

@@ -34,6 +34,7 @@ class Shop:
     def place(self, request):
         return request
 
+    @task
     def plain(self, request):
         return request
 
@@ -41,6 +42,7 @@ class Shop:
     def refuse(self, status):
         raise BadRequest("no such picture", status=status)
 
+    @task
     def cancel(self, status):
         raise WrongState(status)
 

@@ -13,23 +13,29 @@ class Leaky:
         if Path(os.environ["BROKEN"]).exists():
             raise ConnectionError(SECRET)
 
+    @task
     def raises(self, request):
         raise ConnectionError(SECRET)
 
+    @task
     def returns(self, request):
         return ConnectionError(SECRET)
 
+    @task
     def retries(self, request):
         raise Retry(SECRET, after=80_000)
 
+    @task
     def streams(self, count):
         yield from range(count)
         raise ConnectionError(SECRET)
 
+    @task
     def leaves(self, request):
         replace_worker(ConnectionError(SECRET))
         return 1
 
+    @task
     def refuses(self, request):
         raise BadRequest("size is missing")
 

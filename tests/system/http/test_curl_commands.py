@@ -23,7 +23,9 @@ def commands():
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
-@pytest.mark.parametrize("name", ["order", "bounds", "formats", "form", "optional", "nothing"])
+@pytest.mark.parametrize(
+    "name", ["order", "bounds", "formats", "form", "optional", "nothing", "converted"]
+)
 def test_a_pasted_command_runs_its_function(commands, name, tmp_path):
     (tmp_path / "FILE").write_text("content")
     assert "YOUR_" not in commands[name]

@@ -9,7 +9,7 @@ from urllib.parse import urljoin
 
 import pytest
 
-from balancer.web.gateway.http_request import BINARY
+from balancer.protocol.bodies.http_call import BINARY
 from tests.support.waiting import wait_until
 from tests.support.web.gateway import Gateway, gateway
 

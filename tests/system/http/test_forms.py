@@ -77,7 +77,7 @@ def test_a_model_within_a_form_is_json(api, crop):
         ("resize", [("picture", FILE), ("picture", FILE), ("width", "1")], "picture: Input"),
         ("optional", [("mask", FILE)], "no argument for 'picture'"),
         ("page", [("pdf", FILE), ("crop", "left")], "the field 'crop' is not valid JSON"),
-        ("one_file", [("picture", FILE), ("width", "1")], "@task(unpack=True)"),
+        ("one_file", [("picture", FILE), ("width", "1")], "there is no parameter 'width'"),
         ("one_file", [("picture", "a.png")], "the form has no file"),
     ],
 )
@@ -116,7 +116,7 @@ def test_the_command_of_the_overview_sends_a_form(api, tmp_path):
     assert json.loads(done.stdout) == repr((PNG, 1))
 
 
-def test_a_form_waits_for_the_first_worker_to_describe_the_function(tmp_path):
+def test_a_form_waits_for_the_first_worker_like_any_request(tmp_path):
     port, parts = free_port(), [("pictures", FILE), ("width", "1")]
     arguments = (f"{MODULE}:Late", "-w", "1", "--http", f"127.0.0.1:{port}")
     cluster = LaunchedCluster(*arguments, cwd=tmp_path, env={"PYTHONPATH": python_path(PROJECT)})
@@ -127,7 +127,7 @@ def test_a_form_waits_for_the_first_worker_to_describe_the_function(tmp_path):
         early = threads.submit(post, api, "", parts)
         hasty = post(api, "", parts, headers={"X-Timeout": "100ms"})
         (tmp_path / "release").touch()
-        assert (hasty.status_code, hasty.json()["may_have_run"]) == (503, False)
+        assert (hasty.status_code, hasty.json()["may_have_run"]) == (504, False)
         assert early.result().json() == repr([PNG])
 
 

@@ -1,16 +1,14 @@
-"""Forms and queries reach a function alike, wherever its worker runs and beside its canary."""
+"""Each worker reads a form or a query by its own function, wherever it runs."""
 
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import httpx
 import pytest
-import zmq
 
 from balancer import Client
 from tests.support.cluster import LaunchedCluster
 from tests.support.ports import free_address, free_port
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.worker_process import started
 
 HANDLERS = "tests.system.http.versioned_handlers"
@@ -35,15 +33,17 @@ def cluster_of(folder, *pools):
 
 @pytest.mark.gate_takes_every(2)
 @pytest.mark.parametrize("options", [(), ("--concurrency", "2")])
-def test_a_remote_worker_tells_its_signature(tmp_path, options):
+def test_a_remote_worker_reads_a_form_and_describes_its_function(tmp_path, options):
     address = free_address()
     pool = f'name = "remote"\nendpoints = ["{address}"]'
     with (
-        cluster_of(tmp_path, pool) as (_, client),
+        cluster_of(tmp_path, pool) as (cluster, client),
         started(f"{HANDLERS}:store", *options, bind=address),
     ):
-        # The form comes before the worker is connected. The answer stays JSON.
+        cluster.wait_for_workers(1)
+        # The answer stays JSON, whatever media type a remote worker names.
         assert client.post("/remote?copies=5", files=FORM).json() == CONVERTED
+        wait_until(lambda: "Store a name." in client.get("/").text, what="the description")
         paths = client.get("/openapi.json").json()["paths"]
     assert [*paths] == ["/", "/remote"]
     assert paths["/remote"]["post"]["summary"] == "Store a name."
@@ -59,38 +59,19 @@ def test_a_remote_worker_answers_while_the_local_one_loads(tmp_path):
         (tmp_path / "loaded").touch()
 
 
-def test_without_a_signature_a_query_is_refused_and_a_form_is_logged_once(tmp_path):
-    address = free_address()
-    pool = f'name = "remote"\nendpoints = ["{address}"]'
-    with (
-        zmq.Context() as context,
-        context.socket(zmq.REP) as worker,
-        ThreadPoolExecutor(1) as threads,
-        cluster_of(tmp_path, pool) as (cluster, client),
-    ):
-        worker.linger, worker.rcvtimeo = 0, int(PATIENCE_S * 1000)
-        worker.bind(address)
-        cluster.wait_for_workers(1)
-        refusal = client.post("/remote?copies=5", json=1)
-        assert refusal.status_code == 400
-        assert "no worker has reported the function's signature" in refusal.json()["error"]
-        for _ in range(3):
-            echo = threads.submit(lambda: worker.send(worker.recv()))
-            answer = client.post("/remote?utm_source=a", files=FORM)
-            assert answer.json() == {"name": "007", "public": "false"}
-            echo.result()
-        cluster.wait_for_log("passed as strings")
-    assert cluster.log().count("passed as strings") == 1
-
-
-def test_a_canary_keeps_the_signature(tmp_path):
+def test_a_canary_and_the_stable_version_each_read_by_their_own_signature(tmp_path):
     shared = 'workers = 1\nroutes = ["store"]\nweight = 1'
     pools = [f'handler = "{HANDLERS}:{name}"\n{shared}' for name in ("store", "canary")]
+
+    def answers(path, **options):
+        both = [client.post(path, **options) for _ in pools]
+        return {one.headers["X-Worker"]: one.text.strip().strip('"') for one in both}
+
     with cluster_of(tmp_path, *pools) as (cluster, client):
         cluster.wait_for_workers(2)
-        answers = [client.post("/store?copies=5", files=FORM) for _ in range(2)]
-    assert {one.headers["X-Worker"] for one in answers} == {"store-1", "canary-1"}
-    assert {one.text.strip().strip('"') for one in answers} == {CONVERTED}
+        expected = {"store-1": CONVERTED, "canary-1": repr([7, "false", 5.0])}
+        assert answers("/store?name=007&public=false&copies=5") == expected
+        assert answers("/store?copies=5", files=FORM) == expected
 
 
 def test_a_handler_beside_a_task_answers_to_its_own_name_and_to_its_pools(tmp_path):

@@ -10,9 +10,11 @@ from typing import Any
 
 import pytest
 
+from balancer.protocol.bodies.http_call import BINARY, HttpCall
+from balancer.protocol.bodies.parts import BadBody
 from balancer.system.text.advice import as_flag
 from balancer.web.connection_limits import LimitedProtocol
-from balancer.web.gateway.http_request import BINARY, decode_body, read_body
+from balancer.web.gateway.http_request import read_body
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.http_exchange import HttpExchange, Response, ServerState
@@ -36,7 +38,7 @@ def chunked(body: bytes, *headers: str, codings: str = "chunked", trailer: bytes
 
 
 async def payloads_of(reads: Sequence[bytes]) -> list[Any]:
-    """Give a connection exactly these reads. Return the payload or the Refusal of each request."""
+    """Give a connection exactly these reads. Return the payload or the refusal of each request."""
     found: list[Any] = []
     memory = BodyMemory(
         SimpleNamespace(max_body_bytes=BODY_MAX, queue_limit_bytes=BODY_MAX, where_to_set=as_flag)
@@ -45,8 +47,9 @@ async def payloads_of(reads: Sequence[bytes]) -> list[Any]:
     async def application(exchange: HttpExchange) -> Response:
         try:
             body = await read_body(exchange, memory)
-            found.append(decode_body(body, exchange.headers.get(b"content-type", b"")))
-        except Refusal as refusal:
+            content_type = exchange.headers.get(b"content-type", b"")
+            found.append(HttpCall(content_type, b"", memoryview(body)).content())
+        except (Refusal, BadBody) as refusal:
             found.append(refusal)
         finally:
             memory.release(exchange)

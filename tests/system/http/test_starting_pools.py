@@ -1,4 +1,4 @@
-"""A request waits for the signature of a starting pool only as it would wait for its workers."""
+"""An HTTP request waits for the workers of a starting pool as any other request does."""
 
 from contextlib import closing, suppress
 

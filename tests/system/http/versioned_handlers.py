@@ -16,7 +16,7 @@ def store(name: str, public: bool, copies: int = 1):
     return repr([name, public, copies])
 
 
-def canary(name: str, public: bool, copies: int = 2, language="en"):
+def canary(name: int, public: str, copies: float = 2, language="en"):
     return repr([name, public, copies])
 
 

@@ -10,8 +10,6 @@ from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.oldest_python
-
 JOBS = "tests.system.logs.crashing_jobs"
 LAST_LINE = "Extension modules:"
 

@@ -27,6 +27,14 @@ def test_the_request_is_json_or_else_text():
             assert ask(text, cluster.address)["body"] == value
 
 
+def test_the_client_names_a_function_of_a_module(tmp_path):
+    functions = "@task\ndef square(x): return x * x\n@task\ndef add(a, b): return a + b\n"
+    (tmp_path / "jobs.py").write_text(f"from balancer import task\n{functions}")
+    with LaunchedCluster("jobs", "-w", "1", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
+        assert ask("--route", "square", "5", cluster.address)["body"] == 25
+        assert ask("[1, 2]", cluster.address, "--route", "add")["body"] == 3
+
+
 def test_the_client_says_that_nobody_answers():
     impatient, address = ASK.read_text().replace("TIMEOUT_S = 105", "TIMEOUT_S = 0"), free_address()
     done = subprocess.run([sys.executable, "-c", impatient, "1", address], capture_output=True)
@@ -99,8 +107,8 @@ def test_the_client_prints_tuples_as_keys(tmp_path):
 
 def test_an_older_python_is_told_the_version_that_the_cluster_needs():
     source = (PROJECT / "run_cluster.py").read_text()
-    ast.parse(source, feature_version=(3, 8))
-    older = f"import sys; sys.hexversion = 0x030A0DF0\n{source}"
+    ast.parse(source, feature_version=(3, 6))
+    older = f"import sys; sys.hexversion = 0x030E08F0\n{source}"
     done = subprocess.run([sys.executable, "-c", older], capture_output=True, text=True)
     assert done.returncode == 1
-    assert done.stderr.startswith("run_cluster.py needs Python 3.11 or newer")
+    assert done.stderr.startswith("run_cluster.py needs Python 3.15 or newer")

@@ -79,8 +79,7 @@ def test_generated_requests_get_the_answers_of_fastapi(post, name):
             assert (ours.status, ours.json) == (200, theirs.json()), request
         else:
             assert (theirs.status_code, ours.status) == (422, 400), request
-            field = ".".join(map(str, theirs.json()["detail"][0]["loc"][1:]))
+            field = ".".join(map(str, ["request", *theirs.json()["detail"][0]["loc"][1:]]))
             # Validation ends at the first bad item, which may be inside the field.
-            named = (f"{field or 'request'}: ", f"{field}.")
-            assert ours.json["error"].startswith(named), request
+            assert ours.json["error"].startswith((f"{field}: ", f"{field}.")), request
     assert min(Counter(one.status_code == 200 for one in expected)[b] for b in (True, False)) > 20

@@ -6,7 +6,7 @@ import pytest
 from pydantic import BaseModel, BeforeValidator, Field
 
 from balancer import BadRequest, task
-from balancer.worker.loading.call_arguments import taking_requests
+from balancer.worker.contract.contract import Contract
 
 READ_TEXT = Annotated[str, BeforeValidator(str)]
 
@@ -21,7 +21,7 @@ def handler(kind, **options):
     def function(first: kind, width: int = 3):
         return first, width
 
-    return taking_requests(function, None)
+    return Contract(function, is_batch=False, has_chunks=False).taking_requests()
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,11 @@ from balancer import task
 
 
 class Jobs:
+    @task
     def nan(self, request):
         return {"a private key": math.nan}
 
+    @task
     def chunks(self, request):
         yield from [1] * request + [{"a private key": math.nan}]
 
@@ -17,8 +19,10 @@ class Jobs:
     def text(self, request):
         return "a private é"
 
+    @task
     def crash(self, request):
         signal.raise_signal(signal.SIGKILL)
 
+    @task
     def hang(self, request):
         signal.pause()

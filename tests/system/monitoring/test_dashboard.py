@@ -98,6 +98,6 @@ def test_the_errors_of_the_gateway_are_counted_from_zero_and_outlast_its_process
         wait_until(lambda: counts() == [0, 1, 0])
         os.kill(pid_of(cluster, "balancer.web.gateway"), signal.SIGKILL)
         cluster.wait_for_log("killed by SIGKILL")
-        assert http.request("POST", "/", {"Content-Type": "application/json"}, b"{").status == 400
+        assert http.request("POST", "/", {"X-Timeout": "soon"}, b"1").status == 400
         wait_until(lambda: counts() == [1, 1, 0])
         assert metrics_of(page)["failover_errors_total", "4xx", "gateway"] == 2

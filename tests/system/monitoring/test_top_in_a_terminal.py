@@ -146,7 +146,7 @@ def test_our_own_error_leaves_the_terminal_as_before() -> None:
         cluster.change(lambda status: status.pop("queue"))
         assert terminal.wait_for_end() == 1
         assert terminal.is_as_found()
-        # From 3.13 on, Python colours a traceback.
+        # Python colours a traceback.
         assert b"KeyError: 'queue'" in re.sub(rb"\x1b\[[\d;]*m", b"", terminal.output)
 
 

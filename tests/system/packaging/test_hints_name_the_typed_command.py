@@ -84,7 +84,7 @@ def test_a_python_without_the_command_and_without_pip_gets_hints_that_need_neith
         "install",
         "--python",
         python,
-        "tqdm>=4.60",
+        "tqdm>=4.70.2",
     ]
 
 

@@ -15,8 +15,6 @@ import zmq
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
-pytestmark = pytest.mark.oldest_python
-
 HANDLER = """
 from balancer import Decline, current
 

@@ -11,10 +11,7 @@ import pytest
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.preload.running import check, preloaded, write_handler
 
-pytestmark = [
-    pytest.mark.skipif(sys.platform != "linux", reason="needs Linux"),
-    pytest.mark.oldest_python,
-]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 TOP = """
     import mmap, multiprocessing, random

@@ -11,10 +11,7 @@ from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
 from tests.system.preload.running import check, preloaded, write_handler
 
-pytestmark = [
-    pytest.mark.skipif(sys.platform != "linux", reason="needs Linux"),
-    pytest.mark.oldest_python,
-]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 START = """
     import multiprocessing

@@ -64,7 +64,8 @@ MALFORMED: dict[str, Sequence[bytes]] = {
     "a key that is a number": header(key=1),
     "an unknown priority": header(priority=3),
     "a priority that is a truth value": header(priority=True),
-    "an id that is a number": header(id=7),
+    "an id that is a float": header(id=7.0),
+    "an id that is a boolean": header(id=True),
 }
 TOO_LARGE: dict[str, Sequence[bytes]] = {
     "a payload of 20 MB": [b"", LARGE],

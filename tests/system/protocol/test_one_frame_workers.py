@@ -227,4 +227,6 @@ def test_what_a_one_frame_worker_cannot_read_is_refused(stack, launch):
         assert list(client.map(range(4))) == [1] * 4
         assert list(client.stream(0)) == [1]
     assert http.post("/", {}).json == 1
-    assert http.post("/?a=1", {}).status == 400
+    refused = http.post("/?a=1", {})
+    assert (refused.status, refused.json["may_have_run"]) == (503, False)
+    assert "send the arguments as JSON" in refused.json["error"]

@@ -136,10 +136,11 @@ def test_the_frames_before_the_empty_one_come_back_unchanged(
     assert msgpack.unpackb(body)["body"] == "hello"
 
 
-@pytest.mark.parametrize("id", ["a text", b"\x00bytes"])
-def test_the_id_in_a_header_comes_back_unchanged(cluster: LaunchedCluster, id: str | bytes) -> None:
+@pytest.mark.parametrize("id", ["a text", b"\x00bytes", 7, 0, -1, 2**64 - 1])
+def test_the_id_in_a_header_comes_back_unchanged(cluster: LaunchedCluster, id: object) -> None:
     with plain_client(cluster.address) as client:
-        assert client.ask("hello", id=id)["id"] == id
+        reply = client.ask("hello", id=id)
+    assert (reply["status"], reply["id"], type(reply["id"])) == (200, id, type(id))
 
 
 def test_500_requests_in_flight_on_one_dealer_get_their_own_answers(

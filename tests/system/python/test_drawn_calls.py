@@ -1,7 +1,7 @@
 """Through Python, a plain socket and HTTP, a drawn call gives the direct call's result or an error.
 
-The functions are the methods of one generated class, so that one cluster serves them all. Each
-returns the ``repr`` of its arguments.
+The functions are the methods of two generated classes, with and without ``@task``, so that one
+cluster serves them all. Each returns the ``repr`` of its arguments.
 """
 
 import http.client
@@ -108,7 +108,7 @@ class Callers:
     def python(self, call, /, *arguments, **keywords):
         try:
             return call(*arguments, **keywords)
-        except (BadRequest, TypeError):
+        except BadRequest, TypeError:
             return REFUSED
 
     def socket(self, name, payload):
@@ -142,12 +142,16 @@ def as_form(fields):
 @pytest.fixture(scope="module")
 def callers(tmp_path_factory):
     folder, port = tmp_path_factory.mktemp("drawn"), free_port()
-    methods = "".join(draw_function(seed).source for seed in SEEDS)
-    (folder / "drawn_jobs.py").write_text(f"from balancer import task\nclass Jobs:\n{methods}")
+    functions = [*map(draw_function, SEEDS)]
+    marked = "".join(one.source for one in functions if one.options is not None)
+    others = "".join(one.source for one in functions if one.options is None)
+    source = f"class Marked:\n{marked}class Others:\n{others}class Jobs(Marked, Others): ...\n"
+    (folder / "drawn_jobs.py").write_text(f"from balancer import task\n{source}")
+    handlers = ["drawn_jobs:Marked", "drawn_jobs:Others"]
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(folder)
         with (
-            Cluster("drawn_jobs:Jobs", workers=1, http=f"127.0.0.1:{port}") as cluster,
+            Cluster(handlers, workers=1, http=f"127.0.0.1:{port}") as cluster,
             zmq.Context() as context,
             context.socket(zmq.REQ) as socket,
             closing(http.client.HTTPConnection("127.0.0.1", port, PATIENCE_S)) as connection,

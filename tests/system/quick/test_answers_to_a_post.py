@@ -124,8 +124,7 @@ def test_nan_is_an_error_that_says_so(api: Gateway) -> None:
         (b"[NaN]", "not valid JSON: JSON does not allow NaN"),
         (b"\xff\xfe\xff", "not valid JSON"),
         (b"[" * 100_000, "nested too deeply"),
-        (str(2**64).encode(), "payload"),
-        (b'"\\ud800"', "payload"),
+        (b'"\\ud800"', "surrogates not allowed"),
         (b"1" * 5000, "not valid JSON"),
     ],
 )

@@ -15,8 +15,6 @@ from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.support.web.gateway import gateway
 from tests.system.quick.jobs import work
 
-pytestmark = pytest.mark.oldest_dependencies
-
 WORK = "tests.system.quick.jobs:work"
 
 

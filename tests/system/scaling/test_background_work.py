@@ -33,8 +33,6 @@ from tests.support.machines.remote_worker import SECRET, Worker
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.oldest_python
-
 SEVERAL_QUESTIONS_S = 1.0
 """For what must not happen. On a slow machine a test then shows less, but does not fail."""
 LANES = ("--concurrency", "4")

@@ -18,10 +18,13 @@ OTHER_USES = {
     ("balancer.client.remote_function", "FunctionOptions.__annotations__"),
     ("balancer.executor.pickles.value_pickler", "alias.__value__"),
     ("balancer.executor.on_dask.task", "dask.get_annotations"),
-    ("balancer.worker.loading.validation", "stand_in.__annotations__"),
+    ("balancer.worker.contract.validation", "stand_in.__annotations__"),
+    ("balancer.worker.loading.handler_import", "function.__annotate__"),
+    ("balancer.worker.loading.handler_import", "function.__annotations__"),
 }
 """The uses that read no annotation of a user's code. The pickler copies an alias as it is, wherever
-it stands, and must not replace the aliases inside it."""
+it stands, and must not replace the aliases inside it. ``is_bare`` only looks whether a function has
+annotations, and evaluates none."""
 
 
 def reading_uses(tree):

@@ -41,9 +41,10 @@ def imported_by(nodes):
 
 
 def imported_at_load(module):
+    """Return what an import of the module imports. A lazy import runs later."""
     body = tree_of(module).body if module in SOURCES else []
     in_with = [one for node in body if isinstance(node, ast.With) for one in node.body]
-    return imported_by(body + in_with)
+    return imported_by(node for node in body + in_with if not getattr(node, "is_lazy", False))
 
 
 def loaded_by(module):
@@ -120,8 +121,6 @@ ALLOWED_IN_TESTS = {
     # The quick tier plays a few seeds of the simulation.
     "tests.unit.router.core": ("tests.faults.simulation.",),
     "tests.unit.router.reports": ("tests.faults.simulation.",),
-    # The comparison with an earlier release draws its values as the fuzzer does.
-    "tests.system.values": ("tests.faults.fuzz.guided.",),
     # The plugins are tested in runs of pytest on files outside tests/.
     "tests.system.testing": ("tests.conftest",),
     # The generated parts of the manual are compared with what their generator writes.

@@ -17,6 +17,7 @@ class Unregistered:
 
 
 class Jobs:
+    @task
     def echo(self, value):
         return value
 
@@ -29,6 +30,7 @@ class Jobs:
     def both(self, a, b):
         return a, b
 
+    @task
     def each(self, values):
         yield from values
 

@@ -22,7 +22,7 @@ Submit = Callable[[Any, Callable[[Any], object]], object]
 """Takes a request and what to call with its answer, or with an exception in place of one."""
 
 FORK = multiprocessing.get_context("fork")
-"""The same for every version of Python: from 3.14 on, others start workers by default."""
+"""All pools that are compared start their workers in this way, whatever their default."""
 
 
 def executor(job: Job, workers: int) -> Submit:

@@ -28,7 +28,7 @@ class Plan:
         return asdict(self)
 
     @classmethod
-    def from_words(cls, words: dict[str, Any]) -> "Plan":
+    def from_words(cls, words: dict[str, Any]) -> Plan:
         return cls(**words)
 
     def requests(self) -> list[Any]:
@@ -64,5 +64,5 @@ class Outcome:
         return asdict(self)
 
     @classmethod
-    def from_words(cls, words: dict[str, Any]) -> "Outcome":
+    def from_words(cls, words: dict[str, Any]) -> Outcome:
         return cls(**words)

@@ -163,7 +163,7 @@ async def post(port: int, job_s: float) -> tuple[int, bool]:
             response = await asyncio.wait_for(reader.read(), TIMEOUT_S + 0.25)
         finally:
             writer.close()
-    except (TimeoutError, OSError):
+    except TimeoutError, OSError:
         return NO_RESPONSE, False
     invites_retry = b'"may_have_run": false' in response and b"\nretry-after:" in response.lower()
     return int(response.split()[1]) if response else NO_RESPONSE, invites_retry
@@ -224,7 +224,7 @@ async def measure(system: str, seconds: float, seed: int) -> dict[tuple[str, flo
         for send in sends:
             await wait_for_answers(send, JOBS_S["equal"][0])
         plans = [plan(jobs, factor, seconds, seed) for jobs, factor in loads]
-        outcomes = await asyncio.gather(*map(offer, sends, plans))
+        outcomes = await asyncio.gather(*map(offer, sends, plans, strict=True))
     return {load: figures(each, seconds) for load, each in zip(loads, outcomes, strict=True)}
 
 

@@ -3,8 +3,8 @@
     python -m tests.tools.reached record LOG python -m pytest tests/unit/config
     python -m tests.tools.reached compare LOG
 
-Recording needs Python 3.12, and the command must use the same virtual environment. It adds to the
-log, and logs can be concatenated. So after a new test, it is enough to record that test.
+The command must use the same virtual environment. Recording adds to the log, and logs can be
+concatenated. So after a new test, it is enough to record that test.
 """
 
 import argparse
@@ -30,8 +30,8 @@ def main() -> int:
     options = parser.parse_args()
     if options.action == "compare":
         return compare(options.project, options.log)
-    if sys.version_info < (3, 12) or not options.command:
-        parser.error("record needs a command, and Python 3.12 or newer")
+    if not options.command:
+        parser.error("record needs a command")
     return record(options.project.resolve(), options.log, options.command)
 
 

@@ -1,4 +1,4 @@
-"""Record each function of the product when this process first calls it. Needs Python 3.12.
+"""Record each function of the product when this process first calls it.
 
 A copy of this file is imported at the start of each Python, so it imports nothing that is not
 loaded already. A record is an empty folder, named ``module:function:line``. It is made at once, so
@@ -23,7 +23,7 @@ def start(project: str, records: str) -> None:
         return  # In a virtual environment, Python reads each .pth file twice.
     product = f"{project}/balancer/", f"{project}/workers/"
 
-    def on_start(code: "CodeType", offset: int) -> object:
+    def on_start(code: CodeType, offset: int) -> object:
         path = code.co_filename
         if path.startswith(product):
             module = path.removeprefix(f"{project}/").removesuffix(".py").replace("/", ".")

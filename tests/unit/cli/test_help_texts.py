@@ -16,8 +16,7 @@ def test_help_names_every_option_with_its_default_and_every_command() -> None:
     for option in OPTIONS:
         assert option.flag in shown
         assert f"{option.help} (default: {option.shown_default})" in shown
-    # From 3.13 on, the value is shown once.
-    assert re.search(r" -w( N\|MIN\.\.MAX)?, --workers N\|MIN\.\.MAX\s", shown)
+    assert " -w, --workers N|MIN..MAX" in shown
     assert "--no-restart" in shown
     for command in COMMANDS:
         assert re.search(rf"^  {command} .*  [a-z]+ ", shown, re.M), command
@@ -73,12 +72,3 @@ def test_each_command_has_its_help(command: str) -> None:
     assert code == 0
     assert "--name NAME" in shown
     assert ("--json" in shown) == (command == "status")
-
-
-def test_key_accepts_the_options_that_select_a_cluster_but_does_not_offer_them() -> None:
-    options = "--config=any.toml", "--name=blue", "--runtime-dir=auto"
-    code, shown, errors = run("key", *options, "--help")
-    assert (code, errors) == (0, "")
-    assert re.findall(r"^  (-[\w-]+)", shown, re.M) == ["-h"]
-    code, secret, errors = run("key", *options)
-    assert (code, len(secret.splitlines()), errors) == (0, 1, "")

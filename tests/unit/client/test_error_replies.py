@@ -25,7 +25,8 @@ def test_each_error_has_its_status_and_reason_and_says_whether_the_call_may_have
 
 
 def test_an_unreachable_cluster_is_named_with_all_its_addresses():
-    reply = error_replies.unreachable_reply(False, ADDRESSES, {})
+    why = error_replies.why_unreachable(ADDRESSES, {}, None)
+    reply = error_replies.no_balancer_reply(False, why)
     assert (reply.status, reply.reason, reply.may_have_run) == (503, "unreachable", False)
     assert f"{ADDRESSES[0]} or {ADDRESSES[1]}. Start the cluster" in reply.error
 
@@ -40,7 +41,7 @@ def test_a_refused_key_is_a_401_with_the_cause_at_each_address():
 
 def test_a_call_that_may_have_run_counts_as_lost_instead_of_refused_or_unreachable():
     refused = error_replies.refused_reply(True, {ADDRESSES[0]: "wrong_key"})
-    for reply in (refused, error_replies.unreachable_reply(True, ADDRESSES, {})):
+    for reply in (refused, error_replies.no_balancer_reply(True, "No balancer answers.")):
         assert (reply.status, reply.reason, reply.may_have_run) == (503, "connection_lost", True)
 
 

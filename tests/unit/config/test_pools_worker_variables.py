@@ -60,7 +60,7 @@ def test_variables_survive_json_and_the_printed_file(tmp_path):
         ({"env": ["A=1"]}, "write a table"),
         ({"env": {"A=": "1"}}, "is not a valid name"),
         ({"env": {"A": True}}, "in quotes"),
-        ({"env": {"A": 3.10}}, "in quotes"),
+        ({"env": {"A": 1.50}}, "in quotes"),
         ({"env": {"A": [0, 1]}}, "pool.worker"),
         ({"env": {"A": "\0"}}, "NUL"),
         ({"env": {"A": "x" * 200_000}}, "into a file"),

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from balancer.config.json_and_toml import to_toml
-from balancer.config.options import FORMER_OPTIONS
+from balancer.config.options import FORMER_KINDS
 from balancer.protocol.net.keys.key_file import read_secrets
 from balancer.router.core.time_limits import AttemptLimits, times_out_at
 from tests.unit.config.configuring import from_file
@@ -51,8 +51,8 @@ def test_a_printed_configuration_keeps_each_value_that_is_not_converted(
     if "overtime" in stored:
         for table in (stored, opened, *stored["pool"], *opened["pool"]):
             table.pop("try_timeout", None)
-    for former in FORMER_OPTIONS:
-        stored.pop(former.name, None)
+    for former in FORMER_KINDS:
+        stored.pop(former, None)
     for pool in stored["pool"]:
         if pool.get("probe") is False:  # the default, which is not printed
             del pool["probe"]

@@ -74,7 +74,7 @@ class Loop:
         assert turns < 30, "something wakes the loop again and again"
 
     def wait_for_unread_request(self) -> None:
-        assert self.transport.frontend.router._socket.poll(PATIENCE_S * 1000)
+        assert self.transport.frontend.router.socket.poll(PATIENCE_S * 1000)
         # The poll has consumed the descriptor's signal, as a send would.
         self.transport.frontend.router._may_have_lost_signal = True
 

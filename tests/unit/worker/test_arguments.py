@@ -1,12 +1,15 @@
 """The command line of a worker. Nothing is bound here, and no file is read."""
 
 import os
+import subprocess
+import sys
 from unittest.mock import patch
 
 import pytest
 
 from balancer.system.text.advice import NO_EFFECT
 from balancer.worker.arguments import parse_arguments
+from tests.support.processes import PROJECT
 
 LOCAL = "jobs:resize --bind tcp://127.0.0.1:6001"
 
@@ -72,3 +75,12 @@ def test_a_flag_or_variable_without_effect_gets_a_warning(line, variables, names
     lines = capsys.readouterr().err.splitlines()
     assert sorted(line.split()[1] for line in lines) == sorted(names.split())
     assert all(NO_EFFECT in line for line in lines)
+
+
+@pytest.mark.slow
+def test_reading_the_options_does_not_import_shutil():
+    code = (
+        "import sys; from balancer.worker.arguments import parse_arguments\n"
+        "parse_arguments(['jobs:f', '--check']); sys.exit('shutil' in sys.modules)"
+    )
+    assert subprocess.run([sys.executable, "-S", "-c", code], cwd=PROJECT).returncode == 0

@@ -164,8 +164,8 @@ def read_column(budget: Budget, form: Any) -> Any:
             return dtype.__from_arrow__(_read_joined(gaps, ends, data))
         case "texts" | "joined" as how, name, *parts:
             texts = checked(list, parts[0]) if how == "texts" else values_of(budget, form)
-            cells, dtype = numpy.fromiter(texts, object, len(texts)), _text_dtype(name, "python")
-            return cells if dtype is None else pandas.array(cells, dtype, copy=False)
+            cells = numpy.fromiter(texts, object, len(texts))
+            return pandas.array(cells, _text_dtype(name, "python"), copy=False)
         case "zoned", _, ["numbers", *_] as times, zone if _is_known_zone(zone):
             return pandas.array(read_column(budget, times)).tz_localize("UTC").tz_convert(zone)
         case "masked", _, ["numbers", *_] as numbers, gaps:
@@ -195,7 +195,7 @@ def _read_joined(gaps: Any, ends: Any, data: Any) -> Any:
 
 @lru_cache(8)
 def _text_dtype(name: str, storage: str) -> Any:
-    with suppress(ImportError, TypeError):  # pyarrow is missing, or pandas has no dtype "str" yet
+    with suppress(ImportError):  # pyarrow is missing
         options = {"na_value": math.nan} if name == "str" else {}
         return library("pandas").StringDtype(storage, **options)
 

@@ -4,7 +4,6 @@ A frame is sent as its *blocks*, the arrays in which pandas keeps the columns of
 public functions of pandas make a Series for each column, which takes about 20 times as long.
 """
 
-from functools import cache
 from typing import Any
 
 from balancer.protocol.values.budget import Budget
@@ -17,9 +16,16 @@ from balancer.protocol.values.tabular.table_columns import (
     write_column,
 )
 from balancer.protocol.values.unsendable import Unsendable
+from balancer.protocol.wire.encoding import WireError
 
 _INDEX = "the index (reset_index() turns it into a column)"
 _HEADER = "the column labels (rename(columns=str) turns them into strings)"
+
+
+def _require_pandas_3(error: type[Exception]) -> None:
+    """Raise the error for an older pandas. It is no dependency, so no installer checks it."""
+    if (version := library("pandas").__version__).startswith(("1.", "2.")):
+        raise error(f"failover-cluster needs pandas 3 or newer, not {version}: upgrade pandas")
 
 
 def _in_place(place: str, write: Any, part: Any, writer: Output) -> Any:
@@ -45,6 +51,7 @@ def _with_extras(table: Any, attrs: dict[Any, Any], allows_duplicates: bool) -> 
 
 
 def write_frame(frame: Any, writer: Output) -> tuple[Any, ...]:
+    _require_pandas_3(Unsendable)
     index = _in_place(_INDEX, write_axis, frame.index, writer)
     header = _in_place(_HEADER, write_axis, frame.columns, writer)
     for name, column in frame.items() if writer.is_trial else ():
@@ -60,6 +67,7 @@ def write_frame(frame: Any, writer: Output) -> tuple[Any, ...]:
 
 
 def read_frame(budget: Budget, blocks: Any, index: Any, header: Any, _: Any, *extras: Any) -> Any:
+    _require_pandas_3(WireError)
     numpy, arrays = library("numpy"), []
     header = read_axis(budget, header, count_columns(blocks))
     for places, column in blocks:
@@ -72,31 +80,19 @@ def read_frame(budget: Budget, blocks: Any, index: Any, header: Any, _: Any, *ex
     if len(lengths := {array.shape[-1] for array, _ in arrays}) > 1:
         raise ValueError("the columns differ in length")
     index = read_axis(budget, index, lengths.pop() if lengths else None)
-    return _with_extras(_frame_maker()(arrays, index, header), *extras)
-
-
-@cache
-def _frame_maker() -> Any:
-    """Return the function that builds a frame from its blocks. It is public from pandas 3 on."""
-    if internals := library("pandas.api.internals"):
-        return internals.create_dataframe_from_blocks
-    from pandas.core.internals.api import make_block
-    from pandas.core.internals.managers import BlockManager
-
-    def from_blocks(blocks: Any, index: Any, header: Any) -> Any:
-        manager = BlockManager([make_block(*one, ndim=2) for one in blocks], [header, index])
-        return library("pandas").DataFrame._from_mgr(manager, manager.axes)
-
-    return from_blocks
+    frame = library("pandas.api.internals").create_dataframe_from_blocks(arrays, index, header)
+    return _with_extras(frame, *extras)
 
 
 def write_series(series: Any, writer: Output) -> tuple[Any, ...]:
+    _require_pandas_3(Unsendable)
     index = _in_place(_INDEX, write_axis, series.index, writer)
     column = _in_place(_column_named(series.name), write_column, series._values, writer)
     return series.name, column, index, *_extras_of(series)
 
 
 def read_series(budget: Budget, name: Any, column: Any, index: Any, *extras: Any) -> Any:
+    _require_pandas_3(WireError)
     array = read_column(budget, column)
     index = read_axis(budget, index, len(array))
     series = library("pandas").Series(array, index, array.dtype, name, copy=False)

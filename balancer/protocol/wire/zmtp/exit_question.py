@@ -29,7 +29,7 @@ def ask(name: bytes) -> Generator[HandshakeStep, bytes, int]:
     """Yield the steps of the question, and return the exit code. Raise WireError without one."""
     try:
         answer = yield HandshakeStep(len(GREETING) + _CODE_BYTES, GREETING[:-TOKEN_BYTES] + name)
-    except (TimeoutError, EOFError):
+    except TimeoutError, EOFError:
         raise WireError("its supervisor has told no exit code") from None
     return int.from_bytes(answer[-_CODE_BYTES:], signed=True)
 

@@ -229,7 +229,7 @@ def _ping(unsent: bytes) -> Generator[HandshakeStep, bytes, bytes]:
         return (
             yield from _read_command((yield HandshakeStep(2, unsent + ping, OPTIONAL_TIMEOUT_S)))
         )
-    except (TimeoutError, EOFError, WireError):
+    except TimeoutError, EOFError, WireError:
         return b""
 
 

@@ -34,7 +34,7 @@ before its first success. If the option ``ejection`` is off, none of this happen
 
 from collections.abc import Sequence
 
-from balancer.protocol.vocabulary import ANSWER, Outcome, WorkerReply
+from balancer.protocol.vocabulary import Outcome, WorkerReply
 from balancer.router.core.actions import Readmitted, WorkerFailing
 from balancer.router.core.core_state import CoreState
 from balancer.router.core.health.worker_ejection import doubled_s, eject
@@ -59,7 +59,7 @@ class FailingWorkers:
         success, else as one error if any has a status of 500 or more, and otherwise not at all."""
         pool = worker.pool
         first = replies[0]
-        is_answer = first.outcome is ANSWER and first.status < 400  # the usual success
+        is_answer = first.outcome is Outcome.ANSWER and first.status < 400  # the usual success
         if is_answer and not (pool.streaks or pool.replaced_slots):
             return  # no worker of the pool has errors, so a success changes nothing
         if self._core.limits.ejection_s is None or worker.state in LEAVING:
@@ -159,7 +159,7 @@ def _record_success(worker: Worker) -> None:
 
 
 def _is_success(reply: WorkerReply) -> bool:
-    return (reply.outcome is ANSWER and reply.status < 400) or reply.outcome is Outcome.DONE
+    return (reply.outcome is Outcome.ANSWER and reply.status < 400) or reply.outcome is Outcome.DONE
 
 
 def _has_healthy_worker(pool: Pool) -> bool:

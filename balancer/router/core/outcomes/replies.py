@@ -18,9 +18,8 @@ itself.
 
 from dataclasses import replace
 
-from balancer.protocol.pool_settings import FASTEST
+from balancer.protocol.pool_settings import Policy
 from balancer.protocol.vocabulary import (
-    ANSWER,
     AttemptFailure,
     NotReceivable,
     Outcome,
@@ -39,7 +38,7 @@ from balancer.router.core.outcomes.workers import Workers
 from balancer.router.core.pools.assignment import Assignment
 from balancer.router.core.pools.policies import record_speed
 from balancer.router.core.pools.pool import Pool, Worker
-from balancer.router.core.pools.worker_states import CANCELLED, DOWN, OVERDUE, REPLIED, Signal
+from balancer.router.core.pools.worker_states import Signal, State
 from balancer.router.core.requests.failed_attempts import (
     record_late_decline,
     record_not_begun,
@@ -89,7 +88,7 @@ class Replies:
         if worker is None or worker.assignment is None:
             return
         assignment = worker.assignment
-        if worker.state is CANCELLED:
+        if worker.state is State.CANCELLED:
             self.on_cancelled(worker, now)
         elif len(assignment.requests) == 1:
             self._take_replies(worker, assignment, (event.reply,), event.took_s, now)
@@ -119,7 +118,7 @@ class Replies:
     ) -> None:
         """Free the worker, judge it, pass each reply to its request, and give the worker its next
         request. There is one reply for each request of the assignment."""
-        is_late = worker.state is OVERDUE
+        is_late = worker.state is State.OVERDUE
         self._free(worker, assignment, took_s, now)
         self._judge(worker.process, assignment, replies, is_late, now)
         started_at = assignment.limits.started_at
@@ -128,7 +127,7 @@ class Replies:
             request = self._core.open_requests.get(id)
             if request is None:  # the request has ended meanwhile, for example at its deadline
                 self._core.actions.append(ReplyDropped(worker.id, id, started_at))
-            elif reply.outcome is ANSWER:
+            elif reply.outcome is Outcome.ANSWER:
                 self._requests.answer(request, worker.id, reply, started_at)
             elif isinstance(reply, RetryLater) and request.runs.is_tried_by(worker.id):
                 self._later_attempts.retry_later(request, worker, reply, now)
@@ -223,7 +222,7 @@ class Replies:
         pool = worker.pool
         if pool.losses.suspects or pool.losses.crashed:  # this test only saves most replies a call
             self._core.pools.note_reply(worker)
-        self._core.pools.move(worker, REPLIED)
+        self._core.pools.move(worker, Signal.REPLIED)
         elapsed_s = now - assignment.limits.started_at
         if assignment.counts_as_sample:
             # ``took_s`` comes from the worker, which may be a third-party implementation and report
@@ -244,13 +243,13 @@ class Replies:
     ) -> None:
         """Update the records by which the worker is rated: its speed, its invalid replies and the
         errors of its handler. Too many failures in a row pause the worker or have it replaced."""
-        if worker.pool.settings.policy is FASTEST:
+        if worker.pool.settings.policy is Policy.FASTEST:
             record_speed(worker, assignment, replies, now)
         if (
             worker.lanes
             or worker.bad_attempts
             or len(replies) > 1
-            or replies[0].outcome is not ANSWER
+            or replies[0].outcome is not Outcome.ANSWER
         ):
             update_record(worker, {reply.outcome for reply in replies}, now, is_late=is_late)
             eject_if_bad(self._core, worker, now)
@@ -259,7 +258,7 @@ class Replies:
     def _serve_next(self, worker: Worker, now: float) -> None:
         """Send waiting requests to the worker. If the worker is leaving its pool and has just
         finished its last request, disconnect from it instead."""
-        if worker.state is DOWN:
+        if worker.state is State.DOWN:
             self._workers.release(worker)
         elif self._core.pools.is_settled:  # else the dispatcher serves all idle workers
             self._scheduler.serve(worker, now)

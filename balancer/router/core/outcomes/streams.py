@@ -203,7 +203,7 @@ class Streams:
         elif event.reply.status == END_STATUS:
             self._on_ended(worker, request, event, now)
         else:
-            self._keep_worker(worker, assignment, now)
+            self._keep_worker(worker, now)
             self._note_progress(worker, event, now)
             if request is None or stream is None:
                 self._close(worker, now)
@@ -223,7 +223,7 @@ class Streams:
         self._streams.pop((request.arrival.client, request.stream), None)
         self._replies.on_reply(ReplyArrived(event.worker, event.reply), now)
 
-    def _keep_worker(self, worker: Worker, assignment: Assignment, now: float) -> None:
+    def _keep_worker(self, worker: Worker, now: float) -> None:
         """Keep the worker busy with its stream after a chunk. Its attempt timer is stopped until
         the client asks for the next chunk."""
         self._core.timers.cancel(worker.attempt_timer)

@@ -12,21 +12,14 @@ from balancer.protocol.vocabulary import WorkerId
 from balancer.router.core.pools.pool import Pool, Worker
 from balancer.router.core.pools.spare_slots import Spare
 from balancer.router.core.pools.worker_states import (
-    BUSY,
-    CANCELLED,
-    DOWN,
-    FORWARDED,
-    IDLE,
     IN_ROTATION,
     LEAVING,
-    OVERDUE,
-    REPLIED,
     WORKER_TRANSITIONS,
     Signal,
     State,
 )
 
-_UNUSABLE = {DOWN, State.CONNECTING, OVERDUE}
+_UNUSABLE = {State.DOWN, State.CONNECTING, State.OVERDUE}
 
 
 class Pools:
@@ -178,7 +171,7 @@ class Pools:
         is_unusable = slot in losses.absent and state in _UNUSABLE
         is_away = is_unusable and self.will_serve(worker, state)
         losses.set_away(slot, is_away)
-        if state is DOWN or (is_unusable and not is_away and worker.lanes is None):
+        if state is State.DOWN or (is_unusable and not is_away and worker.lanes is None):
             losses.forget_suspects(slot)
 
     def named(self, name: str) -> Pool:
@@ -212,7 +205,7 @@ class Pools:
                 pool.spares[slot] = Spare.STARTING
                 pool.backlog = None  # with one more worker, an overloaded pool may keep up
             self.has_changed = True
-            starting = len(pool.unavailable[DOWN]) if pool.own == len(pool.workers) else 0
+            starting = len(pool.unavailable[State.DOWN]) if pool.own == len(pool.workers) else 0
             if starting <= self.avoided_max + 1:  # else the slot is only one of many that start
                 self._note_change(pool)
 
@@ -346,17 +339,17 @@ class Pools:
         retired process goes DOWN when its last lane is free."""
         lanes = worker.lanes
         assert lanes is not None
-        if worker.state is IDLE:
+        if worker.state is State.IDLE:
             if not lanes.has_room:
-                self.move(worker, FORWARDED)
-        elif worker.state is BUSY:
+                self.move(worker, Signal.FORWARDED)
+        elif worker.state is State.BUSY:
             if lanes.has_room:
-                self.move(worker, REPLIED)
-        elif worker.state is OVERDUE:
+                self.move(worker, Signal.REPLIED)
+        elif worker.state is State.OVERDUE:
             if not lanes.is_withdrawn:
-                self.move(worker, REPLIED)
+                self.move(worker, Signal.REPLIED)
         elif worker.state is State.DRAINING and not lanes.running:
-            self.move(worker, REPLIED)
+            self.move(worker, Signal.REPLIED)
 
     def _move_lane(self, lane: Worker, signal: Signal) -> None:
         """Change the state of a lane, and update its process's lists of free and occupied lanes."""
@@ -365,17 +358,17 @@ class Pools:
         assert lanes is not None
         before = lane.state
         lane.state = WORKER_TRANSITIONS[before, signal]
-        if lane.state is DOWN:
+        if lane.state is State.DOWN:
             del self._up[lane.id]
-        elif before is IDLE:
+        elif before is State.IDLE:
             lanes.running[lanes.free.pop()] = None
             self.update_room(worker)
-        elif lane.state is IDLE:
+        elif lane.state is State.IDLE:
             lane.is_streaming = False
             lane.stalls_at = None
-            if before is CANCELLED:
+            if before is State.CANCELLED:
                 lanes.is_stuck &= lanes.kept is not None
-            elif before is BUSY and worker.state is IDLE:
+            elif before is State.BUSY and worker.state is State.IDLE:
                 # The process has just replied in time, so it moves to the end of the idle workers,
                 # like a plain worker after its reply.
                 worker.pool.idle[worker.slot] = worker.pool.idle.pop(worker.slot)
@@ -395,18 +388,18 @@ class Pools:
         idle = worker.pool.idle
         state = WORKER_TRANSITIONS[before, signal]
         worker.state = state
-        if before is IDLE:
+        if before is State.IDLE:
             del idle[worker.slot]
-            if state is BUSY:
+            if state is State.BUSY:
                 return
-        elif state is IDLE:
+        elif state is State.IDLE:
             idle[worker.slot] = worker
-            if signal is REPLIED and before is BUSY:
+            if signal is Signal.REPLIED and before is State.BUSY:
                 return
             # A worker that is new or has been paused is asked last. Round robin asks from the front
             # of ``idle``, and the other policies from its end.
             asks_from_end = worker.pool.settings.policy is not Policy.ROUND_ROBIN
-            if signal is not REPLIED and asks_from_end:
+            if signal is not Signal.REPLIED and asks_from_end:
                 worker.pool.idle = {worker.slot: worker, **idle}
         self._update_counts(worker, before, state)
 

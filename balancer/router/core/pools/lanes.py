@@ -7,15 +7,14 @@ own, with its own id, state and timers.
 """
 
 from math import inf
-from typing import Generic, TypeVar
-
-Lane = TypeVar("Lane")
-"""The type of a lane's record, which is always ``Worker``. That class cannot be imported here,
-because its module imports this module."""
 
 
-class Lanes(Generic[Lane]):
-    """The lanes of one worker process, and whether it may get a further request."""
+class Lanes[Lane]:
+    """The lanes of one worker process, and whether it may get a further request.
+
+    ``Lane`` is always ``Worker``. That class cannot be imported here, because its module imports
+    this module.
+    """
 
     def __init__(self, limit: int) -> None:
         self.limit = limit

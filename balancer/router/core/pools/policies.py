@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from balancer.protocol.pool_settings import RECENT, Policy
+from balancer.protocol.pool_settings import Policy
 from balancer.protocol.vocabulary import Outcome, WorkerReply
 from balancer.router.core.pools.assignment import Assignment
 from balancer.router.core.pools.pool import Pool, Worker
@@ -20,7 +20,7 @@ def by_preference(pool: Pool) -> Iterable[Worker]:
     """
     policy = pool.settings.policy
     idle: Iterable[Worker]
-    if policy is RECENT:
+    if policy is Policy.RECENT:
         idle = reversed(pool.idle.values())
     elif policy is Policy.ROUND_ROBIN:
         idle = pool.idle.values()

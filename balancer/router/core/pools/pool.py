@@ -35,7 +35,7 @@ class Worker:
     - One lane of such a process. It has ``is_lane`` set, and is not listed in its pool.
     """
 
-    def __init__(self, slot: str, pool: "Pool", is_ours: bool) -> None:
+    def __init__(self, slot: str, pool: Pool, is_ours: bool) -> None:
         self.slot = slot
         self.pool = pool
         self.is_ours = is_ours
@@ -135,7 +135,7 @@ class Worker:
         assignments = [worker.assignment for worker in self.at_work()]
         return any(assignment is not None and assignment.is_replaced for assignment in assignments)
 
-    def at_work(self) -> "list[Worker]":
+    def at_work(self) -> list[Worker]:
         """Return the records to which this process's requests are assigned: its occupied lanes, or
         for a plain worker with a request the worker itself."""
         if self.lanes is not None:

@@ -11,7 +11,7 @@ from balancer.router.core.events import WorkerReady
 from balancer.router.core.pools.functions import Functions
 from balancer.router.core.pools.pool import Pool
 from balancer.router.core.pools.session_affinity import Affinity, pool_of_key
-from balancer.router.core.pools.worker_states import DOWN
+from balancer.router.core.pools.worker_states import State
 
 ROUTES_KEPT_MAX = 1024
 """How many routes the cache of matching pools may have. Clients can send any route, so the cache
@@ -107,15 +107,28 @@ class Routes:
         """Return the pools that serve this route, those that match it most closely first."""
         return self._match(route).pools
 
-    def explain(self, route: str | None, module: str | None = None) -> str:
-        """Return the error text for a route that no pool serves, with the fix."""
+    def names(self) -> list[str]:
+        """Return the patterns, and the names of the functions and pools that have none."""
         names = [
             name
             for pool in self.pools
             if not pool.settings.routes
             for name in (*_function_names(pool), pool.name)
         ]
-        known = ", ".join(dict.fromkeys([*self.patterns, *names]))[:NAMED_MAX]
+        return [*dict.fromkeys([*self.patterns, *names])]
+
+    def has_name(self, name: str) -> bool | None:
+        """Return whether a function, a pool or a route has exactly this name. Return None while the
+        first worker that could tell is awaited."""
+        if name in self.names():
+            return True
+        unknown = [pool for pool in self.pools if pool.functions is None]
+        is_loading = any("*" in pool.settings.routes for pool in unknown)
+        return None if is_loading or len(unknown) == len(self.pools) else False
+
+    def explain(self, route: str | None, module: str | None = None) -> str:
+        """Return the error text for a route that no pool serves, with the fix."""
+        known = ", ".join(self.names())[:NAMED_MAX]
         served = f"the pools serve the routes {known}"
         if route is None:
             fix = "name one with route= or call.NAME(), with --route, or in a header frame"
@@ -189,7 +202,7 @@ def learn_functions(pool: Pool, ready: WorkerReady) -> bool:
     functions = Functions(names, ready.modules, reads_routes=gets_header and not ready.modules)
     may_differ = not pool.settings.handler_name and len({*pool.handler_names.values()}) > 1
     if may_differ and any(
-        worker.state is not DOWN and pool.handler_names.get(slot, name) != name
+        worker.state is not State.DOWN and pool.handler_names.get(slot, name) != name
         for slot, worker in pool.workers.items()
     ):
         # The endpoints run different handlers, and any of them could get a call by name.

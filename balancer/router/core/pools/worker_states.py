@@ -104,18 +104,6 @@ class Signal(StrEnum):
     ASKED = "asked"
 
 
-# The code that every request passes uses these short names. On Python 3.11, looking up a member of
-# an enum takes 0.1 µs, and a request needs about 25 such look-ups. With these names, and the few
-# beside other enums of the core, the balancer answers 3 to 4 % more requests.
-DOWN = State.DOWN
-IDLE = State.IDLE
-BUSY = State.BUSY
-OVERDUE = State.OVERDUE
-CANCELLED = State.CANCELLED
-FORWARDED = Signal.FORWARDED
-REPLIED = Signal.REPLIED
-
-
 WORKER_TRANSITIONS: dict[tuple[State, Signal], State] = {
     # The usual way.
     (State.DOWN, Signal.CONNECTED): State.CONNECTING,

@@ -21,7 +21,7 @@ ordinary queue.
 from collections.abc import Collection
 
 from balancer.router.core.pools.pool import Pool, Worker
-from balancer.router.core.pools.worker_states import DOWN, IN_ROTATION
+from balancer.router.core.pools.worker_states import IN_ROTATION, State
 from balancer.router.core.requests.request_lifecycle import Request
 
 SHARE = 3
@@ -78,6 +78,8 @@ def _has_better_slot(request: Request, pool: Pool) -> bool:
     better = (
         one for slot, one in pool.workers.items() if not (slot in excluded or slot in doubted)
     )
-    if any(one.state is not DOWN or pool.loading.get(one.slot, one.is_ours) for one in better):
+    if any(
+        one.state is not State.DOWN or pool.loading.get(one.slot, one.is_ours) for one in better
+    ):
         return True
     return any(slot not in excluded and slot not in doubted for slot in pool.spares)

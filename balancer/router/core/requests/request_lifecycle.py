@@ -80,14 +80,6 @@ class Step(StrEnum):
     CLIENT_GONE = "client gone"
 
 
-# Shortcuts for code that runs for every request. On Python 3.11, looking a member up in the enum
-# would take 0.1 µs each time.
-QUEUED = Phase.QUEUED
-RUNNING = Phase.RUNNING
-FORWARDED = Step.FORWARDED
-ANSWERED = Step.ANSWERED
-
-
 TRANSITIONS: dict[tuple[Phase, Step], Phase] = {
     (Phase.QUEUED, Step.FORWARDED): Phase.RUNNING,
     (Phase.QUEUED, Step.ANSWERED): Phase.ANSWERED,  # by the late reply of an earlier attempt
@@ -114,7 +106,7 @@ class Request:
         affinity: Affinity | None = None,
     ) -> None:
         self.id: RequestId = arrival.request
-        self.phase = QUEUED
+        self.phase = Phase.QUEUED
         self.arrival = arrival
         """The event that brought the request. It says who sent the request, and with which
         options."""
@@ -159,7 +151,7 @@ class Request:
     def begin_attempt(self, worker_id: WorkerId, now: float, was_shared: bool) -> int:
         """Record that the request was sent to this worker, and return the number of the attempt.
         ``was_shared`` means that the request is part of a batch."""
-        self.move(FORWARDED)
+        self.move(Step.FORWARDED)
         if self.wait_log:
             self.wait_log += ((now, None),)
         runs = self.runs
@@ -186,7 +178,9 @@ class Request:
     def awaits_clock(self) -> bool:
         """Return True if the request is an item, such as a job of ``map``, that is waiting and will
         get its full timeout when its next attempt begins (``scheduling/item_clock.py``)."""
-        return self.arrival.is_item and self.phase is QUEUED and not self.history.keeps_deadline
+        return (
+            self.arrival.is_item and self.phase is Phase.QUEUED and not self.history.keeps_deadline
+        )
 
     def is_too_late_to_try(self, now: float, limits: Limits) -> bool:
         """Return True if the deadline is too near to start an attempt."""

@@ -35,7 +35,7 @@ from balancer.router.core.requests.failed_attempts import (
 from balancer.router.core.requests.once_ids import OnceIds
 from balancer.router.core.requests.open_calls import OpenCalls
 from balancer.router.core.requests.queue import Queue
-from balancer.router.core.requests.request_lifecycle import ANSWERED, RUNNING, Phase, Request, Step
+from balancer.router.core.requests.request_lifecycle import Phase, Request, Step
 from balancer.router.core.requests.retry_budget import RetryBudget
 from balancer.router.core.time_limits import limit_at
 
@@ -183,7 +183,7 @@ class Requests:
         self, request: Request, worker_id: WorkerId, reply: WorkerReply, started_at: float
     ) -> None:
         """End a request by sending a worker's reply to its client."""
-        self._close(request, ANSWERED)
+        self._close(request, Step.ANSWERED)
         runs = request.runs
         attempt = runs.attempts
         unfinished: tuple[UnfinishedAttempt, ...] = ()
@@ -268,7 +268,7 @@ class Requests:
     def drop(self, request: Request, *, is_cancelled: bool = False, has_left: bool = False) -> None:
         """End the request without a reply. Its client has cancelled it, has withdrawn it, or has
         disconnected (``has_left``)."""
-        was_left_waiting = has_left and request.phase is not RUNNING
+        was_left_waiting = has_left and request.phase is not Phase.RUNNING
         self.abandon_runs(request)
         self._close(request, Step.CLIENT_GONE)
         route, unfinished = request.arrival.route, request.runs.unfinished()
@@ -280,7 +280,7 @@ class Requests:
 
     def _close(self, request: Request, step: Step) -> None:
         """Remove an ended request and its timers. A worker that still runs it stays busy."""
-        was_running = request.phase is RUNNING
+        was_running = request.phase is Phase.RUNNING
         if not was_running:
             if request.id in self.queue:
                 self.queue.remove(request)
@@ -292,7 +292,7 @@ class Requests:
         request.move(step)
         arrival = request.arrival
         if arrival.once:
-            may_have_run = step is ANSWERED or request.history.may_have_run or was_running
+            may_have_run = step is Step.ANSWERED or request.history.may_have_run or was_running
             if not may_have_run:
                 self.once_ids.forget(request)
         if arrival.outer is not None:

@@ -19,8 +19,6 @@ class WaitCause(StrEnum):
     """Its worker is being killed, or its lane was told to cancel it, and that run has not ended."""
 
 
-BUSY_WORKERS = WaitCause.BUSY_WORKERS  # on Python 3.11, a look-up in the enum takes 0.1 µs
-
 WaitLog = tuple[tuple[float, WaitCause | None], ...]
 """Each instant at which a request's reason to wait has changed, with the new reason. None means
 that a worker runs it from then on."""

@@ -15,7 +15,7 @@ from balancer.router.core.core_state import CoreState
 from balancer.router.core.health.failing_workers import FailingWorkers
 from balancer.router.core.pools.assignment import Assignment
 from balancer.router.core.pools.pool import Pool, Worker
-from balancer.router.core.pools.worker_states import FORWARDED, State
+from balancer.router.core.pools.worker_states import Signal, State
 from balancer.router.core.requests.error_texts import LONGER_TIMEOUT, LONGER_TRY_TIMEOUT
 from balancer.router.core.requests.failed_attempts import record_slow
 from balancer.router.core.requests.request_lifecycle import Request
@@ -31,7 +31,6 @@ from balancer.router.core.time_limits import (
 from balancer.router.core.timer_events import AttemptTimedOut
 
 _DEADLINE = attrgetter("deadline")
-_WHOLE = Batching.WHOLE  # on Python 3.11, a look-up in the enum takes 0.1 µs
 _WITHOUT_WORK = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY, AttemptFailure.RETRY}
 
 
@@ -235,12 +234,12 @@ class Attempts:
             self._core.timers.cancel(worker.timer)
             worker.timer = None
         self.assign(worker, assignment)
-        self._core.pools.move(worker, FORWARDED)
-        if worker.batching is _WHOLE and worker.pool.limits.batch_wait_s:
+        self._core.pools.move(worker, Signal.FORWARDED)
+        if worker.batching is Batching.WHOLE and worker.pool.limits.batch_wait_s:
             # Requests may have waited for this worker's batch. A worker without batches can take
             # them at once.
             idle = worker.pool.idle.values()
-            self._core.pools.has_changed |= any(one.batching is not _WHOLE for one in idle)
+            self._core.pools.has_changed |= any(one.batching is not Batching.WHOLE for one in idle)
         if worker.pool.streaks:
             self._failing.record_attempt(self._requests[assignment.requests[0]], worker.process)
 

@@ -38,7 +38,7 @@ from balancer.router.core.requests.request_lifecycle import Request
 from balancer.router.core.requests.requests import Requests
 
 
-def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now: float) -> None:
+def record_missed_deadline(request: Request, core: CoreState, queue: Queue) -> None:
     """Mark a pool as behind if its worker began this request too late to finish it."""
     worker = core.pools.find(request.runs.worker) if request.runs.worker is not None else None
     if worker is None or request.history.may_have_run or request.arrival.is_item:

@@ -26,10 +26,10 @@ from balancer.router.core.core_state import CoreState
 from balancer.router.core.pools.policies import by_preference
 from balancer.router.core.pools.pool import Pool, Worker
 from balancer.router.core.pools.session_affinity import await_preferred
-from balancer.router.core.pools.worker_states import IDLE, State
+from balancer.router.core.pools.worker_states import State
 from balancer.router.core.requests.request_lifecycle import Request
 from balancer.router.core.requests.requests import Requests
-from balancer.router.core.requests.wait_log import BUSY_WORKERS
+from balancer.router.core.requests.wait_log import WaitCause
 from balancer.router.core.scheduling.attempts import Attempts
 from balancer.router.core.scheduling.batches import Batches
 from balancer.router.core.scheduling.overflow import idle_elsewhere
@@ -90,7 +90,7 @@ class Scheduler:
             # Requests are queued as a group only if they are new and have no session key. In a pool
             # with workers and without a ``queue_timeout``, such requests need no timer besides
             # their deadline.
-            first_wait = ((now, BUSY_WORKERS),)
+            first_wait = ((now, WaitCause.BUSY_WORKERS),)
             for request in requests:
                 request.wait_log = first_wait
             return
@@ -125,7 +125,7 @@ class Scheduler:
         request."""
         queue = self._queue
         pool = worker.pool
-        while queue.places and worker.state is IDLE:
+        while queue.places and worker.state is State.IDLE:
             batch = self._batches.next_for(worker, now)
             if not batch:
                 break
@@ -137,7 +137,7 @@ class Scheduler:
             else:
                 queue.take_batch(batch, pool)
                 self._attempts.start_batch(batch, worker, now)
-        if pool.backlog and worker.state is IDLE:
+        if pool.backlog and worker.state is State.IDLE:
             end_backlog_if_idle(pool, queue)
 
     def serve_full_batches(self, pool: Pool, now: float) -> None:

@@ -122,7 +122,7 @@ class WaitTimers:
             request.deadline = limit_at(assignment.limits) + request.timeout_s
             self._core.timers.set_deadline(request.id, request.deadline)
         else:
-            record_missed_deadline(request, self._core, self._requests.queue, now)
+            record_missed_deadline(request, self._core, self._requests.queue)
             self._requests.refuse(request, Reason.DEADLINE, now)
 
     def _holding_up(self, item: Request, now: float) -> Assignment | None:

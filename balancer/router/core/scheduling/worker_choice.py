@@ -27,7 +27,7 @@ from balancer.router.core.pools.session_affinity import idle_by_key
 from balancer.router.core.pools.worker_states import IN_ROTATION, State
 from balancer.router.core.requests.containment import avoided_slots, can_spare, may_take
 from balancer.router.core.requests.request_lifecycle import Request
-from balancer.router.core.requests.wait_log import BUSY_WORKERS, WaitCause
+from balancer.router.core.requests.wait_log import WaitCause
 
 
 @record
@@ -121,14 +121,14 @@ def cause_of_wait(request: Request, choice: Choice) -> WaitCause:
     if request.suspicion.is_suspect and isinstance(choice, Worker | Pool):
         return WaitCause.SUSPECTED
     if isinstance(choice, Worker):  # it waits for a batch to fill
-        return BUSY_WORKERS
+        return WaitCause.BUSY_WORKERS
     excluded = request.placement.excluded
     if isinstance(choice, Pool):
         is_busy = _has_untried_serving(choice, excluded) or _has_slow_worker(choice, excluded)
-        return BUSY_WORKERS if is_busy else WaitCause.NO_WORKER_UP
+        return WaitCause.BUSY_WORKERS if is_busy else WaitCause.NO_WORKER_UP
     pools = request.placement.pools_left()
     if any(_has_slow_worker(pool, excluded) for pool in pools):
-        return BUSY_WORKERS
+        return WaitCause.BUSY_WORKERS
     return WaitCause.NO_WORKER_UP
 
 

@@ -32,7 +32,7 @@ class RequestFiles:
 
     __slots__ = ("_open_requests", "app_descriptor", "responses", "token", "upload")
 
-    def __init__(self, open_requests: dict[bytes, "RequestFiles"]) -> None:
+    def __init__(self, open_requests: dict[bytes, RequestFiles]) -> None:
         self.token = os.urandom(TOKEN_BYTES)
         self.upload: BodyFile | None = None
         self.responses: list[BodyFile] = []

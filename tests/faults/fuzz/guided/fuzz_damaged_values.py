@@ -9,7 +9,7 @@ from balancer.protocol.values.payloads import pack_value, unpack_value
 from balancer.protocol.values.reader import flatten
 from balancer.protocol.wire.encoding import LARGE_BYTES, WireError
 from balancer.protocol.wire.payloads import is_marked, split
-from balancer.worker.loading.validated_models import Models
+from balancer.worker.contract.models import Models
 from tests.faults.fuzz.guided.drawn_values import Row, maker
 from tests.faults.fuzz.guided.inputs import Choices, msgpack_mutator, outcome, random_seeds
 from tests.support.values.plain_forms import BYTES_MAX, marked
@@ -22,14 +22,15 @@ class Account(pydantic.BaseModel):
     rows: list[Row] = []
 
 
-MODELS = Models(pydantic.TypeAdapter(Account).core_schema)
+MODELS = Models([Account], validates=True), Models([Account], validates=False)
 
 
 def check(data):
     """The input is the msgpack of a payload."""
     payload = marked(data, bytes(LARGE_BYTES))
     outcome(WireError, unpack_value, payload)
-    outcome(WireError, unpack_value, payload, True, MODELS)
+    for models in MODELS:
+        outcome(WireError, unpack_value, payload, True, models)
     outcome(WireError, flatten, payload, BYTES_MAX)
 
 

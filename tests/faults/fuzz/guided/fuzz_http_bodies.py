@@ -1,20 +1,25 @@
-"""JSON, forms and queries raise only Refusal, and a written form reads back equal."""
+"""JSON, forms and queries raise only BadRequest, and a written form reads back equal."""
 
 import json
+from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
-import balancer.protocol.values.writer  # noqa: F401 (imported now, so that it is instrumented)
-from balancer import task
-from balancer.protocol.values.payloads import unpack_value
-from balancer.web.gateway.arguments.description import Description
-from balancer.web.gateway.arguments.form_fields import url_encoded_parts
-from balancer.web.gateway.arguments.signature import Signature
-from balancer.web.gateway.function_requests import _pack
-from balancer.web.gateway.http_request import BINARY, FORM, URL_ENCODED
-from balancer.web.gateway.http_response import Refusal
-from balancer.web.gateway.upload import read_form
-from balancer.worker.loading.descriptions import describe_handler
+import balancer.protocol.values.writer
+import balancer.worker.contract.http_arguments  # noqa: F401
+from balancer import BadRequest, task
+from balancer.protocol.bodies.http_call import (
+    BINARY,
+    FORM,
+    URL_ENCODED,
+    HttpCall,
+    head_of,
+    read_http_call,
+)
+from balancer.protocol.bodies.multipart import multipart_parts
+from balancer.protocol.wire.task import Task
+from balancer.router.links.request_fitting import Fitting
+from balancer.worker.contract.contract import Contract, Outside
 
 FORM_TYPE = f"{FORM}; boundary=cut".encode()
 
@@ -25,6 +30,7 @@ class Upload:
     b: list[int]
 
 
+def whole(request): ...
 def untyped(a, b=1): ...
 def file(a: bytes): ...
 def files(a: list[bytes]): ...
@@ -35,18 +41,11 @@ def later_file(b: int | float, a: bytes): ...
 def checked(a: bytes, b: int = 1): ...
 
 
-SIGNATURES = [Signature()] + [
-    Description(**json.loads(describe_handler(f"{__name__}:{one.__name__}"))[""]).to_signature()
-    for one in (untyped, file, files, model, numbers, later_file, checked)
+CONTRACTS = [
+    Contract(one, is_batch=False, has_chunks=False)
+    for one in (whole, untyped, file, files, model, numbers, later_file, checked)
 ]
-
-
-def finish(coroutine):
-    try:
-        while True:
-            coroutine.send(None)
-    except StopIteration as end:
-        return end.value
+FOR_OWN_WORKER = Fitting(1 << 20, is_encrypted=False)
 
 
 def form_of(*parts):
@@ -54,30 +53,25 @@ def form_of(*parts):
     return b"".join(head % part for part in parts) + b"--cut--\r\n"
 
 
-def check_refusal(refusal):
-    assert 400 <= refusal.response().status < 500
-
-
 def check(data):
     """The input is a byte for the signature, and the type, query and body, one to a line."""
     if data[1:].count(b"\n") < 2:
         return
     kind, query, body = data[1:].split(b"\n", 2)
-    try:
-        payload = finish(SIGNATURES[data[0] % len(SIGNATURES)].payload_of(body, kind, query))
-        small, large = (bytes(_pack(payload, one, "", 1, {}).payload) for one in (False, True))
-    except Refusal as refusal:
-        check_refusal(refusal)
-    else:
-        assert small == large
-        assert repr(unpack_value(small)) == repr(payload)
+    payload = head_of(kind, query, len(body)) + body
+    call = read_http_call(payload)
+    assert call == (kind, query, body)
+    with suppress(BadRequest):
+        CONTRACTS[data[0] % len(CONTRACTS)].arguments_from(Outside(call, is_http=True))
+    fitted = FOR_OWN_WORKER.fit(Task(payload, "a", 1, 60))
+    assert isinstance(fitted, Task) or fitted.error
     name = query.decode(errors="ignore")
-    [field] = url_encoded_parts(urlencode({name: body[:50]}).encode())
+    [field] = HttpCall(b"", urlencode({name: body[:50]}).encode(), b"").query_parts([name])
     assert (field.name, field.content) == (name, body[:50])
     if b"--cut" not in body and len(name) < 200:
         escaped = name.translate({10: "%0A", 13: "%0D", 34: "%22"}).encode()  # as browsers do
         form = form_of((b"a", b'; filename="%b"' % escaped, body))
-        [part] = finish(read_form(form, FORM_TYPE)).parts
+        [part] = multipart_parts(memoryview(form), FORM_TYPE)
         assert (part.name, part.content, part.filename is None) == ("a", body, False)
 
 
@@ -94,7 +88,7 @@ def seeds():
         bodies.append((b"application/json", json.dumps(value).encode()))
     return [
         bytes([number]) + b"\n".join((kind, query, body))
-        for number in range(len(SIGNATURES))
+        for number in range(len(CONTRACTS))
         for kind, body in bodies
         for query in (b"", b"b=1", b"a=1&c=no&d=x")
     ]

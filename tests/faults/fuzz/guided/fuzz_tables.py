@@ -74,7 +74,7 @@ def assert_same(one, other):
 def check(data):
     try:
         table = table_of(data)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return  # pandas has no such table
     packed, plain = pack_value(table), unpack_value(pack_plain(table))
     assert_same(unpack_value(packed), table)

@@ -68,7 +68,7 @@ def avoided_slots(table: WorkerTable, request: OpenRequest) -> frozenset[str]:
     return frozenset()
 
 
-def restricted_availability(model: "CoreModel", request: OpenRequest, known: str) -> str:
+def restricted_availability(model: CoreModel, request: OpenRequest, known: str) -> str:
     """Return the availability for a request that is a suspect or avoids slots. ``known`` is that of
     the workers which it does not avoid."""
     table = model.worker_table
@@ -99,7 +99,7 @@ def _is_last_resort(table: WorkerTable, request: OpenRequest, worker: Worker) ->
     return worker.state is State.EJECTED and not is_held(table, request, worker.pool)
 
 
-def note_death(model: "CoreModel", event: ev.WorkerLost) -> None:
+def note_death(model: CoreModel, event: ev.WorkerLost) -> None:
     """Note what a worker's death says about its slot, and about the requests that it has run."""
     table, slot = model.worker_table, event.worker.slot
     if table.released is None or event.is_silent or event.undelivered:

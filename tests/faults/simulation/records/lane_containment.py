@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class Containment:
     """Bounds for the crashes of each slot, and the workers that a request may get."""
 
-    def __init__(self, model: "LaneModel") -> None:
+    def __init__(self, model: LaneModel) -> None:
         self._model = model
         self._has_served: set[str] = set()
         self._crashed_min: dict[str, int] = {}
@@ -39,7 +39,7 @@ class Containment:
         if is_certain:
             self._crashed_max.pop(slot, None)
 
-    def note_death(self, worker: "Worker", event: ev.WorkerLost) -> None:
+    def note_death(self, worker: Worker, event: ev.WorkerLost) -> None:
         """Note what a death says about the slot, and about the requests that have run there."""
         slot = worker.id.slot
         requests = [
@@ -63,17 +63,17 @@ class Containment:
     def _may_be_broken(self, slot: str) -> bool:
         return self._crashed_max.get(slot, 0) >= BROKEN_FROM
 
-    def _is_fault_of(self, slot: str, request: "OpenRequest") -> bool:
+    def _is_fault_of(self, slot: str, request: OpenRequest) -> bool:
         has_sound_slot = not self._slots_for(request) <= self._crashed_max.keys()
         return has_sound_slot and self._crashed_min.get(slot, 0) >= BROKEN_FROM
 
-    def _slots_for(self, request: "OpenRequest") -> set[str]:
+    def _slots_for(self, request: OpenRequest) -> set[str]:
         model = self._model
         return {slot for pool in model.pools_for(request) for slot in model.slots_of(pool)}
 
     # --- slots that crash ---------------------------------------------------------------------
 
-    def avoids(self, request: "OpenRequest", slot: str) -> bool:
+    def avoids(self, request: OpenRequest, slot: str) -> bool:
         """Whether the request certainly avoids the slot."""
         if not (request.deaths_min or request.is_harmful) or not request.has_only_died:
             return False
@@ -85,7 +85,7 @@ class Containment:
             better -= {event.worker.slot}  # the older process's requests go on before it is filled
         return any(self._model.is_ours(one) or self._model.owner(one) for one in better)
 
-    def may_avoid(self, request: "OpenRequest") -> Set[str]:
+    def may_avoid(self, request: OpenRequest) -> Set[str]:
         """Return the slots that the request may avoid now, for whatever reason."""
         if self._crashed_max and (request.deaths_max or request.may_be_harmful):
             return request.avoided | _doubted(self._crashed_max, request.deaths_max)
@@ -93,7 +93,7 @@ class Containment:
 
     # --- a third of the pool ------------------------------------------------------------------
 
-    def holds(self, request: "OpenRequest", chosen: "Worker", now: float) -> bool:
+    def holds(self, request: OpenRequest, chosen: Worker, now: float) -> bool:
         """Whether the pool certainly cannot spare this process for the request. The process itself
         is not counted as at risk."""
         at_risk = size = 0
@@ -107,7 +107,7 @@ class Containment:
             size += is_away or not _is_out(worker)
         return not is_below_a_third(at_risk, size)
 
-    def may_hold(self, request: "OpenRequest", chosen: "Worker", now: float) -> bool:
+    def may_hold(self, request: OpenRequest, chosen: Worker, now: float) -> bool:
         """Whether the pool may be unable to spare this process for the request."""
         at_risk = size = 0
         for slot in self._served(chosen.pool) if request.may_be_harmful else ():
@@ -139,18 +139,18 @@ def _has_reached(id: WorkerId, event: ev.WorkerLost) -> bool:
     return not event.undelivered and id.lane not in event.undelivered_lanes
 
 
-def _is_out(worker: "Worker | None") -> bool:
+def _is_out(worker: Worker | None) -> bool:
     """Whether the slot's process is certainly down, connecting or overdue."""
     if worker is None or not worker.lanes or worker.is_blocked or worker.is_closing:
         return True
     return worker.lanes == 1 and any(run.is_late for run in worker.runs.values())
 
 
-def _may_take_out(worker: "Worker", run: "Run", now: float) -> bool:
+def _may_take_out(worker: Worker, run: Run, now: float) -> bool:
     """Whether the run may have made its process overdue."""
     return run.is_doubtful(now) if worker.lanes == 1 else run.is_kept or run.ignored_at <= now
 
 
-def _is_given_up(worker: "Worker", run: "Run", now: float) -> bool:
+def _is_given_up(worker: Worker, run: Run, now: float) -> bool:
     """Whether the run may be past its limit in a process that cannot be killed."""
     return not worker.can_be_killed and _may_take_out(worker, run, now)

@@ -43,7 +43,7 @@ def pool_of(key: str, shares: Mapping[str, int]) -> str:
 
 
 def open_slots(
-    model: "CoreModel", request: OpenRequest, slots: Mapping[str, None]
+    model: CoreModel, request: OpenRequest, slots: Mapping[str, None]
 ) -> Mapping[str, None]:
     """Return the slots of a pool whose workers may get the request.
 
@@ -66,14 +66,14 @@ def open_slots(
     return slots
 
 
-def could_take(model: "CoreModel", request: OpenRequest, worker: Worker) -> bool:
+def could_take(model: CoreModel, request: OpenRequest, worker: Worker) -> bool:
     """Whether this idle worker is certainly open to the request. While that is sticky, no worker
     before it in the key's order may be up."""
     slots = open_slots(model, request, model.worker_table.slots[worker.pool])
     return worker.id.slot in ([*slots][:1] if request.is_sticky else slots)
 
 
-def may_keep_waiting(model: "CoreModel", request: OpenRequest) -> bool:
+def may_keep_waiting(model: CoreModel, request: OpenRequest) -> bool:
     """Whether the request is sticky, and the first worker in its key's order may be up and busy,
     though others are idle."""
     for pool, slots in model.sweep(request) if request.is_sticky else ():
@@ -89,7 +89,7 @@ def may_keep_waiting(model: "CoreModel", request: OpenRequest) -> bool:
     return False
 
 
-def _has_date(model: "CoreModel", worker: Worker) -> bool:
+def _has_date(model: CoreModel, worker: Worker) -> bool:
     """Whether the worker's timeout or the end of its ejection is among the timers of this step."""
     attempt = worker.attempt
     ends_at = worker.ejected_until if attempt is None else attempt.times_out_at
@@ -105,7 +105,7 @@ def may_wait(request: OpenRequest, limits: Limits) -> bool:
     return request.arrived.key is not None and limits.sticky_wait_s != 0
 
 
-def note_waits(model: "CoreModel", now: float) -> None:
+def note_waits(model: CoreModel, now: float) -> None:
     """Set the end of the wait for each sticky request that has just joined the queue."""
     wait_s = model.limits.sticky_wait_s
     new = [one for one in model.queued.values() if one.is_sticky and one.sticky_until is None]
@@ -116,7 +116,7 @@ def note_waits(model: "CoreModel", now: float) -> None:
         note_time(model, now)
 
 
-def note_time(model: "CoreModel", now: float) -> bool:
+def note_time(model: CoreModel, now: float) -> bool:
     """End the sticky waits that are over. Return True if there were any."""
     ended = [
         request

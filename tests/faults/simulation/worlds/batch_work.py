@@ -19,7 +19,7 @@ _DEADLY = (Behaviour.DIES_BEFORE, Behaviour.DIES_DURING, Behaviour.DIES_AFTER)
 class BatchWork:
     """The work of one process on one batch. A behaviour is drawn for each request."""
 
-    def __init__(self, process: "Process", task: ForwardBatch, world: World) -> None:
+    def __init__(self, process: Process, task: ForwardBatch, world: World) -> None:
         self._process = process
         self._task = task
         self._world = world

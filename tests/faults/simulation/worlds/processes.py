@@ -30,7 +30,7 @@ class Process:
         fixed_behaviour: Behaviour | None,
         is_static: bool,
         batching: Batching,
-        on_death: Callable[["Process"], None],
+        on_death: Callable[[Process], None],
     ) -> None:
         self.worker = worker
         """The id under which the balancer knows the process, or will once it is connected."""

@@ -6,7 +6,7 @@ Each seed has its own subset of the faults. With all of them on at once, some wo
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any
 
 from balancer.protocol.default_limits import HEDGE_P95, Limits
 from balancer.protocol.pool_settings import Policy, PoolSettings, WorkerRange
@@ -16,9 +16,6 @@ from tests.faults.simulation.tape import Tape, Track
 ROUTES = ("img", "text", "none")
 """The routes that requests may name. No pool serves the last."""
 SCALE_DOWN_AFTER_S = (1.0, 0.25, 0.5, 3.0, 30.0, 0.05)
-
-T = TypeVar("T")
-U = TypeVar("U")
 
 
 class Behaviour(StrEnum):
@@ -330,5 +327,5 @@ def draw_hedging(track: Track, limits: Limits) -> Limits:
     return replace(limits, hedge_after=after, tries_per_hedge=track.choice((1, 2, 3, 10, 50)))
 
 
-def _rarely(track: Track, odd: tuple[T, ...], usual: U) -> T | U:
+def _rarely[T, U](track: Track, odd: tuple[T, ...], usual: U) -> T | U:
     return track.choice(odd) if track.chance(0.2) else usual

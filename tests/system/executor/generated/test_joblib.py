@@ -2,14 +2,11 @@
 
 from textwrap import indent
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.system.executor.generated import programs
 from tests.system.executor.generated.programs import numbered, steps
-
-pytestmark = pytest.mark.oldest_python
 
 NAMES = ["pair", "path", "row", "deep", "table", "box", "Base.row"]
 OF_INITIALIZER = ["long"]

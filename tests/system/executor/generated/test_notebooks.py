@@ -8,8 +8,6 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
-pytestmark = pytest.mark.oldest_python
-
 REFUSAL = "RuntimeError: (both )?the Executor's initializer .* changed the global '"
 
 

@@ -72,7 +72,7 @@ class Connection:
                     self.body += event.data
                 elif not isinstance(event, h11.InformationalResponse):
                     self.is_over, self.is_complete = True, isinstance(event, h11.EndOfMessage)
-        except (h11.RemoteProtocolError, ConnectionError):
+        except h11.RemoteProtocolError, ConnectionError:
             self.is_over = True
 
     def has_seen(self, ask: Ask) -> bool:

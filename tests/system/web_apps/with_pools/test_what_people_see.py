@@ -74,7 +74,7 @@ def test_figures_errors_and_the_address_are_those_of_the_service(tmp_path, monke
         with running(call, env=env, stderr=subprocess.PIPE, text=True) as process:
             assert process.stderr.readline() == f"No cluster answers yet: {fix}\n"
         monkeypatch.delenv("CLUSTER_NAME", raising=False)
-        monkeypatch.setattr(queries, "running_names", lambda: [cluster.name])
+        monkeypatch.setattr(f"{other_addresses.__module__}.running_names", lambda: [cluster.name])
         assert list(other_addresses(["ipc://nobody"])) == [fix]
         assert list(other_addresses([cluster.address])) == []
 

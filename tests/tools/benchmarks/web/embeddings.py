@@ -79,7 +79,7 @@ def both_servers(folder):
     env = os.environ | {
         "API_KEY": service.API_KEY,
         "PYTHONPATH": python_path(PROJECT),
-        "OMP_NUM_THREADS": str(max(1, len(os.sched_getaffinity(0)) // COPIES)),
+        "OMP_NUM_THREADS": str(max(1, os.process_cpu_count() // COPIES)),
         "TOKENIZERS_PARALLELISM": "false",
         "HF_HUB_DISABLE_PROGRESS_BARS": "1",
         # With less, uvicorn may kill a worker during the import. It may also take this long to

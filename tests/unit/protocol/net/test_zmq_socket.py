@@ -10,8 +10,6 @@ from balancer.protocol.net.zmq_socket import Monitor, has_message
 from tests.support.processes import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.oldest_dependencies
-
 Context = zmq.Context[zmq.Socket[bytes]]
 
 

@@ -12,16 +12,11 @@ from balancer.protocol.wire.encoding import WireError
 from tests.support.values.plain_forms import plain_form
 from tests.support.values.sending import tagged, written_by_hand
 
-needs_numpy_2 = pytest.mark.skipif(
-    not hasattr(numpy.dtypes, "StringDType"), reason="StringDType needs NumPy 2"
-)
-
 
 def texts(items: Any, **options: Any) -> Any:
     return numpy.array(items, numpy.dtypes.StringDType(**options))
 
 
-@needs_numpy_2
 @pytest.mark.parametrize("coerce", [True, False])
 @pytest.mark.parametrize("missing", [None, math.nan, numpy.float64("nan"), "n/a", ""])
 def test_texts_keep_their_dtype_and_missing_values(missing: Any, coerce: bool) -> None:
@@ -35,7 +30,6 @@ def test_texts_keep_their_dtype_and_missing_values(missing: Any, coerce: bool) -
         ]
 
 
-@needs_numpy_2
 def test_another_missing_value_is_refused_with_the_fix() -> None:
     sent = texts(["a", Ellipsis], na_object=Ellipsis)
     with pytest.raises(Unsendable, match=r"send astype\(StringDType\(na_object=None\)\)"):
@@ -44,7 +38,6 @@ def test_another_missing_value_is_refused_with_the_fix() -> None:
     assert unpack_value(pack_value(fixed)).tolist() == ["a", None]
 
 
-@needs_numpy_2
 @pytest.mark.parametrize("options", [7, {"size": 1}])
 def test_invalid_options_of_a_peer_are_refused(options: Any) -> None:
     with pytest.raises(WireError):
@@ -56,7 +49,7 @@ def test_invalid_options_of_a_peer_are_refused(options: Any) -> None:
     [
         ("m8[ns]", 5),
         (">m8[D]", -2),
-        # Newer NumPy deprecates a duration without a unit, but programs can still make one.
+        # NumPy deprecates a duration without a unit, but programs can still make one.
         pytest.param("m8", 0, marks=pytest.mark.filterwarnings("ignore:The 'generic' unit")),
         ("M8[D]", "2024-05-17"),
         (">M8[Y]", "2024"),

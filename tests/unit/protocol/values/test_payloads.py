@@ -7,8 +7,7 @@ from hypothesis import given
 from balancer.protocol.values.payloads import pack_value, unpack_value
 from balancer.protocol.vocabulary import Outcome, WorkerReply
 from balancer.protocol.wire.reply import decode_reply
-from balancer.router.clients.reply_encoding import encode_answer, shorten
-from tests.support.values.samples import TYPED
+from balancer.router.clients.reply_encoding import encode_answer
 from tests.support.values.sending import sent
 from tests.support.values.strategies import TYPED_VALUES
 
@@ -35,12 +34,6 @@ def test_a_result_may_be_as_deep_as_msgpack_reads():
 def test_text_of_a_result_that_is_not_utf_8_arrives_as_bytes():
     packed = msgpack.packb({b"\xff": ["é", b"caf\xe9"]}, use_bin_type=False)
     assert body_of(packed) == {b"\xff": ["é", b"caf\xe9"]}
-
-
-@pytest.mark.parametrize("packed", [pack_value(TYPED), b"\x91" * 1025 + b"\x07"], ids=len)
-def test_any_result_can_be_replaced_if_its_client_does_not_read(packed):
-    answer = encode_answer(WorkerReply(Outcome.ANSWER, 200, packed), "a", 1, (), None)
-    assert decode_reply(shorten(answer)).reason == "unread"
 
 
 def test_a_plain_value_is_packed_as_msgpack_alone():

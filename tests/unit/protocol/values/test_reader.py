@@ -77,7 +77,7 @@ def test_a_damaged_payload_raises_only_wire_errors_and_takes_little_memory(paylo
     [
         (pack_value(DAY) + b"\x01", "extra data after the first value"),
         (pack_value(DAY)[:-1], "incomplete"),
-        (b"\xc1\xa5types\xc6\0\0\0\1\xc0\xa4body\1", "install the same version"),
+        (b"\xc1\x41" + pack_value(DAY)[2:], "install the same version"),
         (marked((b"\x92" + msgpack.packb(tagged("tuple")[0])) * 9999 + b"\1"), "nested too deeply"),
     ],
     ids=["longer", "shorter", "unknown flags", "deep"],

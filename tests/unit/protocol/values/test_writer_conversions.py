@@ -96,3 +96,8 @@ def test_pydantic_converts_the_fields_that_only_it_knows():
 def test_what_cannot_be_converted_is_named(value, text):
     with pytest.raises(Unsendable, match=text):
         pack_value(value)
+
+
+def test_a_frozendict_arrives_as_a_dict():
+    arrived = unpack_value(pack_value(frozendict(day=DAY)))
+    assert (type(arrived), arrived) == (dict, {"day": DAY})

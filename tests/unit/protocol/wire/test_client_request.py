@@ -23,13 +23,13 @@ def test_two_body_frames_are_header_and_payload() -> None:
 
 
 def test_options_that_are_none_are_left_out_of_the_header() -> None:
-    assert client_request.encode_request(1, timeout_ms=None, once=None) == [pack({"v": 2}), b"\x01"]
+    assert client_request.encode_request(1, timeout_ms=None, once=None) == [pack({}), b"\x01"]
     assert accepted(*client_request.encode_request(1)).header == Header()
     assert accepted(pack({}), PAYLOAD).header == Header()
 
 
 def test_a_header_can_be_packed_without_its_payload() -> None:
-    assert client_request.encode_header(timeout_ms=5, id=None) == pack({"v": 2, "timeout_ms": 5})
+    assert client_request.encode_header(timeout_ms=5, id=None) == pack({"timeout_ms": 5})
 
 
 def test_a_nil_header_field_means_its_default() -> None:
@@ -183,17 +183,21 @@ def test_a_duration_may_be_zero_or_very_long(timeout_ms: float, timeout_s: float
         ({"priority": -1}, "priority must be 0, 1 or 2"),
         ({"priority": True}, "priority must be of type int"),
         ({"priority": 1.0}, "priority must be of type int"),
-        ({"id": 7}, "'id' must be bytes or str, with a length of at most 255"),
-        ({"id": ["x"]}, "'id' must be bytes or str, with a length of at most 255"),
-        ({"id": b"x" * 256}, "'id' must be bytes or str, with a length of at most 255"),
+        ({"id": True}, "'id' must be an integer, or bytes or str with a length of at most 255"),
+        ({"id": 1.0}, "'id' must be an integer, or bytes or str with a length of at most 255"),
+        ({"id": ["x"]}, "'id' must be an integer, or bytes or str with a length of at most 255"),
+        (
+            {"id": b"x" * 256},
+            "'id' must be an integer, or bytes or str with a length of at most 255",
+        ),
     ],
 )
 def test_a_field_of_the_wrong_type_or_value_is_refused(fields: dict[str, Any], error: str) -> None:
     assert refused(pack(fields), PAYLOAD) == Unreadable(f"header: {error}")
 
 
-@pytest.mark.parametrize("id", [b"", b"\x00\xff", "", "übung"])
-def test_the_id_is_read_from_a_header_that_is_refused(id: bytes | str) -> None:
+@pytest.mark.parametrize("id", [b"", b"\x00\xff", "", "übung", 0, -1, 2**64 - 1])
+def test_the_id_is_read_from_a_header_that_is_refused(id: bytes | str | int) -> None:
     assert accepted(pack({"id": id}), PAYLOAD).header.id == id
     assert refused(pack({"id": id, "v": 9}), PAYLOAD).id == id
     assert refused(pack({"id": id, "timeout_ms": "soon"}), PAYLOAD).id == id
@@ -204,7 +208,7 @@ def test_the_id_is_read_although_the_payload_is_missing() -> None:
 
 
 def test_an_id_that_cannot_be_echoed_is_left_out() -> None:
-    assert refused(pack({"id": 7, "v": 9}), PAYLOAD).id is None
+    assert refused(pack({"id": True, "v": 9}), PAYLOAD).id is None
     assert refused(b"\xc1", PAYLOAD).id is None
 
 

@@ -77,6 +77,7 @@ def test_a_hello_is_answered_with_run_id_and_limits_and_makes_no_event(
         "tags": True,
         "chunks": True,
         "calls": True,
+        "unread": True,
         "max_body": LIMITS.max_body_bytes,
         "deadline_ms": LIMITS.deadline_s * 1000,
         "deadline_max_ms": LIMITS.deadline_max_s * 1000,

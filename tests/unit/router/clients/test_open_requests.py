@@ -5,9 +5,10 @@ from balancer.router.clients.open_requests import ONCE_ID_DIGEST_BYTES, once_id_
 
 
 def test_only_equal_ids_have_equal_digests_and_all_digests_have_one_size():
-    digests = [once_id_digest(Header(once=True, id=id)) for id in ("a", "a", b"a", "a" * 1000)]
+    ids = "1", "1", b"1", "1" * 1000, 1, 0
+    digests = [once_id_digest(Header(once=True, id=id)) for id in ids]
     assert digests[0] == digests[1]
-    assert len(set(digests)) == 3
+    assert len(set(digests)) == 5
     assert set(map(len, digests)) == {ONCE_ID_DIGEST_BYTES}
 
 

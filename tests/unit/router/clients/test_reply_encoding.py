@@ -5,9 +5,9 @@ from typing import Any
 import msgpack
 import pytest
 
+from balancer.protocol.default_limits import Limits
 from balancer.protocol.vocabulary import (
     STATUS,
-    AttemptFailure,
     FailedAttempt,
     Outcome,
     Reason,
@@ -153,45 +153,13 @@ def test_the_refusal_of_an_unreadable_request_names_the_cause() -> None:
     assert error == "Error 400: Bad Request. The message cannot be read. (header: not a map)"
 
 
-@pytest.mark.parametrize("id", [None, "x", b"x"])
-def test_an_answer_is_shortened_to_an_error_that_says_the_same_of_worker_and_attempts(
-    id: str | bytes | None,
-) -> None:
-    tried = [FailedAttempt("w-0", AttemptFailure.DIED, 0.1)]
-    value = pack([{b"a": {1: [b"x" * 70_000, None]}}] * 3)
-    for reply in (WorkerReply(Outcome.ANSWER, value=value), WorkerReply(Outcome.ANSWER, 500)):
-        answer = reply_encoding.encode_answer(reply, "w-1", 2, tried, id)
-        short = reply_encoding.shorten(answer)
-        assert short == reply_encoding.encode_unread("w-1", 2, id)
-        assert len(short) < 1024
-    refusal = reply_encoding.encode_refusal(Refuse(RequestId(1), Reason.DEADLINE), id)
-    assert decode_reply(reply_encoding.shorten(refusal)).may_have_run is False
-
-
-def test_a_hello_is_answered_with_the_run_id_and_its_own_id() -> None:
+def test_a_hello_is_answered_with_the_run_id_the_limits_and_its_own_id() -> None:
     assert accepted(*client_request.encode_request(None, hello=True)).header == Header(hello=True)
-    welcome = reply_encoding.encode_welcome("cafe", b"x")
-    assert msgpack.unpackb(welcome) == {
-        "status": 200,
-        "body": {"life": "cafe", "items": True, "tags": True, "chunks": True, "calls": True},
-        "id": b"x",
-    }
-    fields = {
-        "status": 200,
-        "body": {"life": "cafe", "items": True, "tags": True, "chunks": True, "calls": True},
-    }
-    assert msgpack.unpackb(reply_encoding.encode_welcome("cafe", None)) == fields
+    limits = Limits(max_body_bytes=1000, deadline_s=2.0, deadline_max_s=3.0)
+    body = {"life": "cafe", "items": True, "tags": True, "chunks": True, "calls": True}
+    body |= {"unread": True, "max_body": 1000, "deadline_ms": 2000, "deadline_max_ms": 3000}
+    welcome = reply_encoding.encode_welcome("cafe", b"x", limits, is_ready=True)
+    assert msgpack.unpackb(welcome) == {"status": 200, "body": body, "id": b"x"}
     assert read_welcome(welcome).cluster_run_id == "cafe"
-
-
-def test_the_answer_to_a_hello_includes_max_body() -> None:
-    welcome = reply_encoding.encode_welcome("cafe", None, max_body_bytes=1000)
-    assert msgpack.unpackb(welcome)["body"] == {
-        "life": "cafe",
-        "items": True,
-        "tags": True,
-        "chunks": True,
-        "calls": True,
-        "max_body": 1000,
-    }
-    assert read_welcome(welcome).cluster_run_id == "cafe"
+    early = reply_encoding.encode_welcome("cafe", None, limits, is_ready=False)
+    assert msgpack.unpackb(early) == {"status": 200, "body": body | {"ready": False}}

@@ -5,13 +5,18 @@ from contextlib import closing
 import numpy
 import pytest
 
+from balancer.protocol.bodies.http_call import BINARY, URL_ENCODED, head_of
 from balancer.protocol.default_limits import Limits
-from balancer.protocol.values.payloads import pack_value
+from balancer.protocol.values.call_payloads import Words
+from balancer.protocol.values.payloads import pack_plain, pack_value, unpack_value
 from balancer.protocol.vocabulary import Outcome
 from balancer.protocol.wire.client_request import NO_HEADER
+from balancer.protocol.wire.payloads import OFFER
+from balancer.protocol.wire.task import Task
 from balancer.protocol.wire.worker_messages import decode_batch, encode_batch_reply
 from balancer.router.clients.open_requests import ClientRequest
 from balancer.router.core.actions import Forward, ForwardBatch
+from balancer.router.links.request_fitting import Fitting
 from tests.support.fakes.worker_peers import peer
 from tests.unit.router.transport_loop import WORKER, Loop
 
@@ -55,3 +60,57 @@ def test_each_request_of_a_batch_says_whether_its_answer_may_have_types(raw, is_
         loop.connect(worker.address, is_ours=is_ours)
         loop.perform(batch_of([loop.request("x", raw=one) for one in raw]))
         assert [task.is_for_python for task in decode_batch(worker.receive())] == raw
+
+
+def http_call(kind, body, query=b""):
+    return head_of(kind.encode(), query, len(body)) + body
+
+
+def fitted(payload, forms):
+    fitting = Fitting(1000, is_encrypted=False)
+    fitting.read_pong([pack_plain({"status": "pong", **dict.fromkeys(forms, True)})])
+    return fitting.fit(Task(payload, "a", 1, 60))
+
+
+FORM_CALL, QUERY_CALL = http_call(URL_ENCODED, b"a=1&b=2&b=3"), http_call("", b"1", b"b=2")
+WORDS_CALL = pack_value(Words(["1", {"b": "2"}]))
+OLDER = ["tags", "chunks", "calls"]
+
+
+@pytest.mark.parametrize("payload", [FORM_CALL, QUERY_CALL, WORDS_CALL, http_call("", b"{")])
+def test_our_worker_gets_http_calls_and_words_unread(payload):
+    assert fitted(payload, OFFER).payload is payload
+
+
+@pytest.mark.parametrize(
+    ("payload", "forms", "expected"),
+    [
+        (http_call("application/json", b'{"a": [1]}'), [], {"a": [1]}),
+        (http_call("application/json", b'{"a": [1]}'), OLDER, {"a": [1]}),
+        (http_call(BINARY, b"12"), OLDER, b"12"),
+        (http_call("", b"1", b"utm_source=a"), [], 1),
+        (FORM_CALL, [], {"a": "1", "b": ["2", "3"]}),
+    ],
+)
+def test_another_worker_gets_the_decoded_body(payload, forms, expected):
+    assert unpack_value(fitted(payload, forms).payload) == expected
+
+
+@pytest.mark.parametrize(
+    ("payload", "forms", "fix"),
+    [
+        (QUERY_CALL, [], "send the arguments as JSON"),
+        (FORM_CALL, OLDER, "send the arguments as JSON"),
+        (WORDS_CALL, OLDER, "use --route"),
+    ],
+)
+def test_what_another_worker_would_misread_is_not_sent_to_it(payload, forms, fix):
+    reply = fitted(payload, forms)
+    assert reply.outcome is Outcome.EXPIRED
+    assert fix in reply.error
+
+
+@pytest.mark.parametrize("body", [b"{", b"", b"9" * 30, b"[" * 2000 + b"]" * 2000], ids=len)
+def test_a_body_that_cannot_be_decoded_for_another_worker_gets_a_400(body):
+    reply = fitted(http_call("application/json", body), [])
+    assert (reply.outcome, reply.status) == (Outcome.ANSWER, 400)

@@ -197,9 +197,7 @@ def test_a_refusal_tells_who_was_tried(story: Story) -> None:
     }
 
 
-@pytest.mark.parametrize(
-    "reason", [Reason.MALFORMED, Reason.TOO_LARGE, Reason.CLIENT_LIMIT, Reason.QUEUE_FULL]
-)
+@pytest.mark.parametrize("reason", [Reason.MALFORMED, Reason.TOO_LARGE, Reason.QUEUE_FULL])
 def test_a_refusal_that_a_client_can_cause_at_any_rate_is_counted_but_not_logged(
     story: Story, reason: Reason
 ) -> None:

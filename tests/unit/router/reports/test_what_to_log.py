@@ -40,7 +40,7 @@ def test_suppressed_events_for_watchers_are_counted_in_a_left_out_event(story: S
     story.monitoring.watch()
     for number in range(LINES_BURST + 7):
         request = RequestId(number)
-        story.at(NOW, arrived(request), Refuse(request, Reason.CLIENT_LIMIT))
+        story.at(NOW, arrived(request), Refuse(request, Reason.QUEUE_FULL))
     (line,) = story.monitoring.last_lines()
     assert (line.is_logged, line.fields) == (False, {"event": "left_out"})
     assert line.text == "7 messages about requests suppressed by the rate limit"
@@ -68,6 +68,14 @@ def test_an_outage_costs_one_line_a_minute(story: Story) -> None:
     seconds = [second for second in range(130) if story.lines(NOW + second, arrived(), refusal)]
     assert seconds == [0, 60, 120]
     assert story.totals()["by_reason"] == {"no_workers": 130}
+
+
+def test_a_client_with_too_many_requests_costs_one_line_a_minute(story: Story) -> None:
+    refusal = Refuse(R, Reason.CLIENT_LIMIT)
+    lines = {second: story.lines(NOW + second, arrived(), refusal) for second in range(130)}
+    assert [second for second in lines if lines[second]] == [0, 60, 120]
+    assert "answered 429" in lines[0][0]
+    assert "raise client_limit" in lines[0][0]
 
 
 @pytest.mark.slow

@@ -1,5 +1,6 @@
 """A mark finds the processes that a worker has started."""
 
+import os
 import resource
 import subprocess
 import sys
@@ -38,3 +39,8 @@ def test_a_mark_finds_the_processes_of_an_inner_worker_and_no_others(monkeypatch
         assert marks.kill_all_marked(mark) == pids
         wait_until(lambda: not any(map(is_alive, pids)))
     assert marks.marks_of(process.pid) is None
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has marks")
+def test_an_unlimited_resource_is_no_mark():
+    assert resource.RLIM_INFINITY not in marks.marks_of(os.getpid())

@@ -4,15 +4,15 @@ import pytest
 
 from balancer.system.containment.stacks import CrashStack, own_stack, place_in
 
-OURS = '  File "/env/lib/python3.11/site-packages/balancer/worker/handler.py", line 9 in handle'
-WAITS = '  File "/usr/lib/python3.11/subprocess.py", line 5 in wait'
-THREAD = '  File "/usr/lib/python3.11/threading.py", line 7 in run'
+OURS = '  File "/env/lib/python3.15/site-packages/balancer/worker/handler.py", line 9 in handle'
+WAITS = '  File "/usr/lib/python3.15/subprocess.py", line 5 in wait'
+THREAD = '  File "/usr/lib/python3.15/threading.py", line 7 in run'
 USERS = '  File "/srv/jobs.py", line 3 in convert'
 SCRIPT = '  File "/env/bin/failover-cluster", line 8 in <module>'
-MAIN = '  File "/env/lib/python3.11/site-packages/balancer/worker/__main__.py", line 2 in main'
-POLLS = '  File "/env/lib/python3.11/site-packages/zmq/sugar/poll.py", line 4 in poll'
+MAIN = '  File "/env/lib/python3.15/site-packages/balancer/worker/__main__.py", line 2 in main'
+POLLS = '  File "/env/lib/python3.15/site-packages/zmq/sugar/poll.py", line 4 in poll'
 PACKS = (
-    '  File "/env/lib/python3.11/site-packages/balancer/protocol/wire/__init__.py", line 6 in pack'
+    '  File "/env/lib/python3.15/site-packages/balancer/protocol/wire/__init__.py", line 6 in pack'
 )
 NAMESAKE = '  File "/srv/balancer/worker/invoices.py", line 1 in total'
 CRASHED = "Current thread 0x1 (most recent call first):"

@@ -264,7 +264,7 @@ def test_a_daemon_that_holds_the_output_pipe_is_not_waited_for(parent: Parent) -
 
 
 def test_a_paused_child_is_not_taken_for_dead(parent: Parent) -> None:
-    """The ``waitid`` of macOS, which Python has from 3.13 on, also reports a stopped child."""
+    """The ``waitid`` of macOS also reports a stopped child."""
     process = parent.start("import signal; signal.pause()")
     process.signal(signal.SIGSTOP)
     wait_until(lambda: is_stopped(process.pid))

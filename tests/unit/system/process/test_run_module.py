@@ -8,9 +8,7 @@ from tests.support.processes import PROJECT
 
 
 def test_the_packages_folder_is_first_for_its_import_and_last_for_the_program(monkeypatch):
-    system = SimpleNamespace(
-        path=["standard"], argv=["run_module.py", "1.0", "balancer.worker", "m:a"]
-    )
+    system = Mock(path=["standard"], argv=["run_module.py", "1.0", "balancer.worker", "m:a"])
     imports, runpy = [], Mock()
     importlib = Mock(
         import_module=lambda name: (

@@ -59,7 +59,8 @@ def test_the_descriptor_limit_stays_below_that_of_macos(monkeypatch, kernel_max,
 @pytest.mark.slow
 def test_top_needs_no_call_that_macos_lacks(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(
-        "import os, select\ndel os.pipe2, os.sched_getaffinity, select.epoll, select.poll"
+        "import os, select\ndel os.pipe2, os.sched_getaffinity, select.epoll, select.poll\n"
+        "os.process_cpu_count = os.cpu_count  # on Linux, it calls sched_getaffinity"
     )
     with FakeCluster(worker("slow-1")) as cluster:
         command = run_cluster_command("top", "--name", cluster.name)

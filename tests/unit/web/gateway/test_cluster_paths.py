@@ -33,10 +33,10 @@ def test_the_only_pool_without_routes_has_the_root_and_its_name():
     assert list(ClusterPaths(cluster(resize=[])).all()) == ["/", "/resize"]
 
 
-def test_a_path_is_served_by_the_pool_with_the_closest_route():
+def test_a_path_is_served_if_any_route_matches_it():
     paths = ClusterPaths(cluster(wide=["image.*"], exact=["image.crop"]))
-    assert [pool.name for pool in paths.serving("/image.crop")] == ["exact"]
-    assert [pool.name for pool in paths.serving("/image.blur")] == ["wide"]
+    assert [pool.name for pool in paths.all()["/image.crop"]] == ["exact"]
+    assert paths.has("/image.blur")
     assert not paths.has("/text")
 
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from balancer.worker.app import late_threads
-from balancer.worker.app.late_threads import LateThreads
+from balancer.worker.app.late_threads import LateThreads, own_exchange
 from balancer.worker.lifetime.recycling import RecycleLimits
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
@@ -43,7 +43,7 @@ class Worker:
         has_begun = threading.Event()
 
         async def view():
-            LateThreads.begin_request(exchange)
+            own_exchange.set(exchange)
             await asyncio.to_thread(lambda: has_begun.set() or self._gate.wait(PATIENCE_S))
 
         self._jobs.append(asyncio.create_task(view()))

@@ -19,7 +19,8 @@ HANDLER = Handler(repr, None)
 @pytest.mark.parametrize("value", [{1: ["a", b"b"]}, datetime.date(2020, 1, 2)])
 def test_plain_and_typed_values_are_decoded(value):
     before = time.monotonic()
-    request, begins_at = request_of(Task(pack_value(value), expires_at=before + NEVER_S), HANDLER)
+    task = Task(pack_value(value), expires_at=before + NEVER_S, is_for_python=True)
+    request, begins_at = request_of(task, HANDLER)
     assert request == value
     assert before <= begins_at <= time.monotonic()
 

@@ -1,11 +1,10 @@
-"""The annotations of a handler are evaluated, and classes that arrive as dicts are found."""
+"""The annotations of a handler are evaluated."""
 
 from dataclasses import dataclass
 from functools import partial
 from typing import Annotated
 
 from balancer.worker.loading.annotations import evaluate, names_of, resolve
-from balancer.worker.loading.validation_hint import hint_about_validation
 
 
 @dataclass
@@ -13,7 +12,7 @@ class Picture:
     width: int
 
 
-def resize(size: int, pictures: "list[Picture] | None" = None): ...
+def resize(size: int, pictures: list[Picture] | None = None): ...
 
 
 def test_an_annotation_is_evaluated_in_the_module_of_its_function():
@@ -28,10 +27,3 @@ def test_only_evaluate_keeps_the_annotated_parts():
 def test_an_undefined_name_gets_a_placeholder_and_an_error_gives_none():
     assert resolve("dict[str, numpy.ndarray]", {}).__origin__ is dict
     assert resolve("1 / 0", {}) is None
-
-
-def test_a_dataclass_gets_a_hint_if_the_request_fills_its_parameter():
-    assert "Picture, which arrives as a dict" in hint_about_validation(
-        resize, gets_whole_request=False
-    )
-    assert hint_about_validation(resize, gets_whole_request=True) == ""

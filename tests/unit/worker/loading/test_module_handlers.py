@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from balancer.worker.contract.descriptions import describe_handler
 from balancer.worker.handler import load
-from balancer.worker.loading.descriptions import describe_handler
 from balancer.worker.loading.handler_import import UnknownHandler
 from tests.support.cluster import command_here
 from tests.unit.worker.request_info import about

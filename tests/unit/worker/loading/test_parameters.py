@@ -3,13 +3,14 @@
 import asyncio
 import functools
 import json
+import logging
 from unittest import mock
 
 import pytest
 
 from balancer import AsyncClient, BadRequest, Cluster, HandlerError, task
+from balancer.worker.contract.descriptions import describe_handler
 from balancer.worker.handler import iterator_of, load
-from balancer.worker.loading.descriptions import describe_handler
 from balancer.worker.loading.handler_import import UnknownHandler, routes_of
 from tests.unit.worker.request_info import about
 
@@ -18,6 +19,7 @@ def passing(function):
     @functools.wraps(function)
     def wrapper(*args, **kwargs):
         assert len(args) + len(kwargs.keys())
+        logging.getLogger(__name__).debug("called with %s and %s", args, kwargs)
         return function(*args, **kwargs)
 
     return wrapper
@@ -209,7 +211,7 @@ def test_wrong_arguments_are_named(name, request_, text):
 
 
 def test_a_helper_serves_no_route():
-    assert routes_of(WithHelper) == ["marked", "one"]
+    assert routes_of(WithHelper) == ["marked"]
     assert routes_of(OnlySeveral) == ["decorated", "plain"]
 
 

@@ -48,7 +48,7 @@ def test_an_error_whose_attributes_raise_still_has_a_traceback() -> None:
     text = format_traceback(info.value)
     assert text.startswith("Traceback (most recent call last):\n  File ")
     assert 'raise Passing("no such user")\n' in text
-    assert "Passing: no such user" in text  # newer Pythons add its module, and a note
+    assert "Passing: no such user" in text  # Python adds its module, and a note
 
 
 def test_further_lines_of_a_message_and_notes_are_indented() -> None:

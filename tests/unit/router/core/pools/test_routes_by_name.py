@@ -25,11 +25,35 @@ def starting(handler, **settings):
     return pool(handler, **settings)[0], None
 
 
-def selected(route, module=None, **pools):
+def routes_of(pools):
     order = Pools(pools, {name: settings for name, (settings, _) in pools.items()}).order
     for one in order:
         one.functions = pools[one.name][1]
-    return " ".join(one.name for one in Routes(order).assign(route, module=module))
+    return Routes(order)
+
+
+def selected(route, module=None, **pools):
+    return " ".join(one.name for one in routes_of(pools).assign(route, module=module))
+
+
+@pytest.mark.parametrize(
+    ("pools", "name", "expected"),
+    [
+        ({"sums": pool("jobs:add")}, "add", True),
+        ({"sums": pool("jobs:add")}, "sums", True),
+        ({"sums": pool("jobs:add")}, "ad", False),
+        ({"sums": pool("jobs:add", routes=("plus",))}, "plus", True),
+        ({"sums": pool("jobs:add", routes=("plus",))}, "add", False),
+        ({"sums": pool("jobs:add", routes=("*",))}, "hello", False),
+        ({"sums": pool("jobs:add", routes=("math.*",))}, "math.add", False),
+        ({"sums": starting("jobs:add")}, "add", True),
+        ({"sums": starting("jobs:add")}, "hello", None),
+        ({"sums": pool("jobs:add"), "more": starting("jobs:Api", routes=("*",))}, "hello", None),
+        ({"sums": pool("jobs:add"), "more": starting("jobs:cut", routes=("x",))}, "hello", False),
+    ],
+)
+def test_only_an_exact_name_is_served_and_a_starting_pool_may_bring_more(pools, name, expected):
+    assert routes_of(pools).has_name(name) is expected
 
 
 @pytest.mark.parametrize(

@@ -56,7 +56,7 @@ def examples_hold_without(files):
             patch.setattr(function, "__code__", empty.__code__)
         try:
             return all(play(text) == text for text in texts)
-        except (TranscriptError, AttributeError, TypeError):
+        except TranscriptError, AttributeError, TypeError:
             return False
 
 

@@ -5,17 +5,11 @@ from io import BytesIO
 
 import pytest
 
-from balancer.protocol.values.payloads import pack_plain
-from balancer.web.gateway.large_bodies.packing import pack_large
-
-FILE = random.Random(0).randbytes(100_001)
+from balancer.web.gateway.large_bodies.packing import with_head
 
 
-def test_a_file_is_packed_without_changing_bytes_that_have_another_owner():
-    expected = pack_plain(FILE)
-    assert pack_large(BytesIO(FILE)) == expected == pack_plain(FILE)
-
-
-@pytest.mark.parametrize("value", [FILE, {"file": FILE, "width": 3}, [FILE, {1}]], ids=type)
-def test_other_values_are_packed_as_usual(value):
-    assert pack_large(value) == pack_plain(value)
+@pytest.mark.parametrize("size", [0, 3, 100_001])
+def test_a_body_gets_its_head_without_changing_bytes_that_have_another_owner(size):
+    body = random.Random(0).randbytes(size)
+    expected = b"the head" + body
+    assert with_head(b"the head", BytesIO(body)) == expected == with_head(b"the head", body)

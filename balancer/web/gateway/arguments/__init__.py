@@ -1,1 +1,0 @@
-"""Turn the body and the query of an HTTP request into the arguments of a function."""
