@@ -34,6 +34,7 @@ def main() -> int:
         launcher,
         cluster_run_id=start["life"],
         once_ids=once_ids,
+        directory=start["directory"],
         client_key=start["client_key"],
     )
     try:

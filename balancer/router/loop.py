@@ -81,15 +81,17 @@ class Server:
         *,
         cluster_run_id: str = "",
         once_ids: Iterable[bytes] = (),
+        directory: str = "",
         client_key: str | None = None,
     ) -> None:
         """Create the balancer. ``launcher`` is the socket that leads to the launcher process.
         ``client_key`` is the path of the key file, if clients need the key.
 
-        The launcher replaces a balancer that has died, and two more arguments pass on what must
+        The launcher replaces a balancer that has died, and three more arguments pass on what must
         outlive that. ``cluster_run_id`` identifies this run of the cluster to clients. ``once_ids``
         are the hashed ids of the at-most-once requests that earlier balancer processes have sent to
-        workers, and that must not run again.
+        workers, and that must not run again. ``directory`` is the cluster's runtime directory, in
+        which each balancer records the calls that its workers run.
         """
         self._client_key = client_key
         slots = [(slot, pool) for pool in config.pools for slot in pool.slots]
@@ -103,6 +105,7 @@ class Server:
             boot,
             SOCKETS_MAX,
             cluster_run_id=cluster_run_id,
+            directory=directory,
             persist_once_id=lambda name: self._launcher.persist_once_id(name),
             connections_max=descriptors_for_clients(raise_descriptor_limit(), len(slots)),
             on_full=self._log_full,

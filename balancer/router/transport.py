@@ -71,6 +71,7 @@ class Transport:
         sockets_max: int,
         *,
         cluster_run_id: str = "",
+        directory: str = "",
         persist_once_id: Callable[[bytes], bool] = lambda name: True,
         connections_max: int = sys.maxsize,
         on_full: Callable[[int], None] = lambda connections: None,
@@ -93,7 +94,8 @@ class Transport:
         - ``log_refusal`` gets a line for the log about a client's mistake.
         - ``is_ready`` returns True if clients are to be told that the cluster is ready.
         - ``has_name`` tells whether the cluster serves a name that a client asks about.
-        - ``Links`` explains ``ends_streams``, ``try_timeout_s`` and ``silence_scale_s``.
+        - ``Links`` explains ``directory``, ``ends_streams``, ``try_timeout_s`` and
+          ``silence_scale_s``.
         """
         self._boot = boot
         self._persist_once_id = persist_once_id
@@ -103,6 +105,11 @@ class Transport:
         # The first socket starts libzmq's threads, and aborts the process if the system refuses
         # them. That must happen before the launcher counts this balancer as started.
         self._context.socket(zmq.PAIR).close()
+        self._events: list[ev.Event] = []
+        """The events that ``emit`` has queued for the next ``poll``, such as those for the
+        launcher's commands."""
+        self._timers = TimerQueue()
+        """The delayed calls of ``after``. The core keeps its own timers."""
         self.selector = PrioritySelector()
         self.frontend = Frontend(
             limits,
@@ -129,18 +136,14 @@ class Transport:
             ends_streams=ends_streams,
             try_timeout_s=try_timeout_s,
             silence_scale_s=silence_scale_s,
+            directory=directory,
         )
         self._lost_attempts: LostAttempts | None = None
         """The source of the trace context that goes with each request. None without ``--otel``."""
-        self._events: list[ev.Event] = []
-        """The events that ``emit`` has queued for the next ``poll``, such as those for the
-        launcher's commands."""
         self.read_at = 0.0
         """When ``poll`` last began to look for input. What has arrived later may be unread."""
         self._clients_unread_until = 0.0
         """The time until which the ROUTER may be left unread, if all workers are busy."""
-        self._timers = TimerQueue()
-        """The delayed calls of ``after``. The core keeps its own timers."""
         self._performers: dict[type[act.Action], Callable[[Any], None]] = {
             act.Forward: self._forward,
             act.ForwardBatch: self._forward_batch,

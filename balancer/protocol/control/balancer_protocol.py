@@ -58,6 +58,8 @@ class Configure(TypedDict):
     once_names: list[str]
     """The hashed ids of the at-most-once requests (``once=True``) that earlier balancers have
     forwarded and reported in ``KeepOnceId``. The new balancer must not run these requests again."""
+    directory: str
+    """The cluster's runtime directory, for the files of ``router/links/run_record.py``."""
     client_key: str | None
     """The path of the key file, if clients need the key."""
 

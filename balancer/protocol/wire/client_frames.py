@@ -14,6 +14,14 @@ bytes."""
 RETURNED_FRAMES_MAX = 256
 """An envelope with too many frames is invalid, but it is still kept if it has at most this many, so
 that the error reply can reach its client."""
+CALL_ID_BYTES = 16
+"""The size of a *call id*: the frame at the end of the envelope with which this package's clients
+name a call. No other call has the same id, and the call keeps it when it is sent again."""
+
+
+def call_id_in(envelope: list[bytes]) -> bytes:
+    """Return the call id of a request, or no bytes if it has none."""
+    return envelope[-2] if len(envelope) > 1 and len(envelope[-2]) == CALL_ID_BYTES else b""
 
 
 def envelope_of(frames: list[Any]) -> list[Any]:

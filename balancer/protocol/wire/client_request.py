@@ -69,6 +69,8 @@ class Header:
     """True if ``try_timeout_s`` counts only where it is longer than the pool's."""
     takes_bundles: bool = False
     """True if the answer to this request for a stream's next chunk may hold several chunks."""
+    resent: int = 0
+    """How often the client has sent this call before, without getting its answer."""
 
 
 @record
@@ -136,7 +138,7 @@ _TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
 _HEADER_KEYS = {
     *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id"),
     *("exclusive", "traceparent", "tracestate", "outer", "item_of", "module", "raw"),
-    "only_lengthens",
+    *("only_lengthens", "resent"),
     "by_name",  # the protocol allows this key, which has no effect
 }
 KNOWN_KEYS = {
@@ -198,6 +200,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         raw=fields.get("raw") is True,
         takes_bundles=fields.get("bundles") is True,
         only_lengthens=read_field(fields, "only_lengthens", bool, False),
+        resent=read_field(fields, "resent", int, 0),
     )
 
 

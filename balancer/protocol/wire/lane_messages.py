@@ -24,6 +24,8 @@ From the balancer, in lane 0:
 
 From the worker, in lane 0. The balancer ignores an "op" that it does not know.
 
+    {"op": "pulse"}     The answer to a pulse. Its last frame lists the lanes in which the worker
+                        still runs requests of an earlier balancer.
     {"op": "blocked", "lane": 7}
                         The request in that lane is blocking the worker's event loop.
     {"op": "sized", "lane": 7}
@@ -68,7 +70,7 @@ PROCESS = bytes(2)
 
 PULSE = [msgpack.packb({"op": "pulse"}), b""]
 """The heartbeat by which the balancer checks that the worker's event loop runs. The worker answers
-with the same message."""
+with the same header."""
 PROBE = [msgpack.packb({"op": "probe"}), b""]
 CANCEL_LATE = [msgpack.packb({"op": "cancel", "why": "late"}), b""]
 CANCEL_UNNEEDED = [msgpack.packb({"op": "cancel", "why": "unneeded"}), b""]
@@ -98,10 +100,11 @@ def encode_pulse(ended: Sequence[int]) -> list[bytes]:
     return [PULSE[0], b"".join([lane_frame(lane) for lane in ended[: HEADER_BYTES_MAX // 2]])]
 
 
-def ended_in_pulse(frame: bytes) -> list[bytes]:
+def lanes_in_pulse(frame: Blob) -> list[bytes]:
     """Split the last frame of a heartbeat ("pulse") into the lane numbers that it lists, each as
     two bytes."""
-    return [frame[at : at + 2] for at in range(0, len(frame), 2)]
+    lanes = frame if isinstance(frame, bytes) else b""
+    return [lanes[at : at + 2] for at in range(0, len(lanes), 2)]
 
 
 def encode_notice(notice: Notice) -> list[bytes]:

@@ -20,6 +20,7 @@ from typing import Any
 
 from balancer.protocol.default_limits import Limits
 from balancer.protocol.vocabulary import Reason, RequestId, StreamId
+from balancer.protocol.wire.client_frames import call_id_in
 from balancer.protocol.wire.client_request import ID_LENGTH_MAX
 from balancer.protocol.wire.encoding import Blob, WireError, decode_map
 from balancer.protocol.wire.request_names import number_in
@@ -144,6 +145,8 @@ def _to_arrival(
         stream,
         module=header.module,
         only_lengthens=header.only_lengthens,
+        call=call_id_in(kept.envelope),
+        resent=header.resent,
     )
 
 

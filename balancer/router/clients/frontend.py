@@ -26,7 +26,7 @@ from balancer.protocol.default_limits import Limits
 from balancer.protocol.net.delivery import Delivery
 from balancer.protocol.vocabulary import RequestId
 from balancer.protocol.wire import client_request
-from balancer.protocol.wire.client_frames import envelope_of
+from balancer.protocol.wire.client_frames import call_id_in, envelope_of
 from balancer.protocol.wire.encoding import LARGE_BYTES, Blob
 from balancer.protocol.wire.request_names import number_in
 from balancer.router.clients import reply_encoding
@@ -194,6 +194,8 @@ class Frontend:
             header.item_of is not None,
             header.module,
             header.only_lengthens,
+            call_id_in(envelope),
+            header.resent,
         )
         self._arrivals.append(arrival)
 

@@ -1,7 +1,7 @@
 """The state that all parts of the core share."""
 
 from balancer.protocol.default_limits import Limits
-from balancer.protocol.vocabulary import RequestId
+from balancer.protocol.vocabulary import RequestId, WorkerId
 from balancer.router.core.actions import Action
 from balancer.router.core.pools.all_pools import Pools
 from balancer.router.core.requests.request_lifecycle import Request
@@ -18,7 +18,7 @@ class CoreState:
     ``HedgeRules`` that are derived from the limits here, so a reload derives them again.
     """
 
-    __slots__ = ("actions", "limits", "open_requests", "pools", "timers")
+    __slots__ = ("actions", "killed_runs", "limits", "open_requests", "pools", "timers")
 
     def __init__(self, limits: Limits, pools: Pools) -> None:
         self.limits = limits
@@ -27,6 +27,8 @@ class CoreState:
         self.open_requests: dict[RequestId, Request] = {}
         """The requests that were accepted and have not ended. Only the class ``Requests`` adds and
         removes them."""
+        self.killed_runs: dict[WorkerId, list[bytes]] = {}
+        """The call ids of what each process runs that is being killed, until it has ended."""
         self.timers = Timers(self.open_requests)
         self.actions: list[Action] = []
         """What the balancer must do, in order. The parts of the core append their actions, and the

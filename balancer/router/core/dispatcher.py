@@ -53,6 +53,7 @@ from balancer.router.core.scheduling.hedging import Hedging
 from balancer.router.core.scheduling.item_clock import record_outages
 from balancer.router.core.scheduling.overflow import Overflow
 from balancer.router.core.scheduling.own_process import OwnProcess
+from balancer.router.core.scheduling.resent_calls import ResentCalls
 from balancer.router.core.scheduling.scheduler import Scheduler
 from balancer.router.core.scheduling.suspects import Suspects
 from balancer.router.core.scheduling.view_clock import ViewClock
@@ -71,6 +72,7 @@ from balancer.router.core.timer_events import (
     IdleDue,
     IdleUnanswered,
     QueueTimedOut,
+    ResentCallsDue,
     RetryDue,
     StickyWaitEnded,
     StreamIdle,
@@ -99,7 +101,6 @@ class Dispatcher:
         failing = FailingWorkers(core)
         attempts = Attempts(core, requests, failing)
         scheduler = Scheduler(core, requests, attempts)
-        arrivals = Arrivals(core, requests, scheduler)
         waits = WaitTimers(core, requests, attempts)
         own_process = OwnProcess(core, requests.queue, attempts)
         suspects = Suspects(core, requests, scheduler, own_process)
@@ -111,6 +112,8 @@ class Dispatcher:
         lane_faults = LaneFaults(core, workers, failover)
         cancellation = Cancellation(core, requests, workers)
         streams = Streams(core, requests, attempts, replies)
+        resent = ResentCalls(core, requests, attempts, scheduler, streams.end_calls)
+        arrivals = Arrivals(core, requests, scheduler, resent)
         self._core = core
         self._requests = requests
         self._scheduler = scheduler
@@ -145,6 +148,7 @@ class Dispatcher:
             ev.SlotVacated: workers.on_slot_vacated,
             ev.Reconfigured: self._on_reconfigured,
             ev.OnceIdsRestored: self._on_once_ids_restored,
+            ev.RunsInherited: resent.on_inherited,
             ev.AppDrainStarted: self._on_app_drain_started,
             ev.DrainStarted: self._on_drain_started,
             # From timers.
@@ -158,6 +162,7 @@ class Dispatcher:
             StickyWaitEnded: waits.on_sticky_wait_ended,
             BatchWaitEnded: self._on_batch_wait_ended,
             RetryDue: later_attempts.on_retry_due,
+            ResentCallsDue: resent.on_due,
             EjectionEnded: workers.on_ejection_ended,
             HedgeDue: self._hedging.on_due,
             DrainEndsSoon: self._on_drain_ends_soon,

@@ -65,6 +65,11 @@ class RequestArrived(Event):
     only_lengthens: bool = False
     """True if ``try_timeout_s`` counts only where it is longer than the pool's, so that the client
     cannot have a healthy worker killed."""
+    call: bytes = b""
+    """The client's id for the call, which stays the same if it sends the call again. It may be
+    empty."""
+    resent: int = 0
+    """How often the client has sent this call before, without getting its answer."""
 
 
 @record
@@ -91,6 +96,14 @@ class OnceIdsRestored(Event):
     restarted, oldest first. The event must come before the first request."""
 
     ids: tuple[bytes | str, ...]
+
+
+@record
+class RunsInherited(Event):
+    """Event: workers may still run these calls, which they have got from an earlier balancer. The
+    event must come before the first request, and again whenever such runs have ended."""
+
+    calls: frozenset[bytes]
 
 
 @record

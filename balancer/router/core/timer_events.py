@@ -26,6 +26,11 @@ class QueueTimedOut(TimerEvent):
 
 
 @record
+class ResentCallsDue(TimerEvent):
+    """Timer: check whether the runs have ended for which resent calls wait."""
+
+
+@record
 class RetryDue(TimerEvent):
     """Timer: a handler has asked for a later attempt of this request, and the delay is over."""
 

@@ -13,6 +13,7 @@ from time import monotonic
 import zmq
 
 from balancer.protocol.vocabulary import Exit, Outcome, RequestId, WorkerId, WorkerReply
+from balancer.protocol.wire.client_frames import call_id_in
 from balancer.protocol.wire.supervisor_messages import Order
 from balancer.protocol.wire.task import Task
 from balancer.protocol.wire.trace_context import Trace
@@ -23,6 +24,7 @@ from balancer.router.core import actions as act
 from balancer.router.core import events as ev
 from balancer.router.core.outcomes.silence import Silent
 from balancer.router.links.endpoint_reconnect import Endpoints
+from balancer.router.links.inherited_runs import InheritedRuns
 from balancer.router.links.keyed_link import KeyedLink
 from balancer.router.links.lane_link import LaneLink
 from balancer.router.links.link import Link
@@ -30,6 +32,7 @@ from balancer.router.links.loss_causes import LossCause
 from balancer.router.links.marked_link import MarkedLink
 from balancer.router.links.outages import Outages
 from balancer.router.links.remote_exits import RemoteExits
+from balancer.router.links.run_record import RunRecord
 from balancer.router.links.worker_diagnosis import Diagnosis
 from balancer.router.links.worker_heartbeat import allowed_silence_s
 from balancer.router.links.worker_socket import Target
@@ -67,6 +70,7 @@ class Links:
         ends_streams: Callable[[WorkerId, float], bool],
         try_timeout_s: Callable[[WorkerId], float],
         silence_scale_s: Callable[[WorkerId, Silent], float],
+        directory: str,
     ) -> None:
         """Start without any link.
 
@@ -77,6 +81,7 @@ class Links:
         - ``silence_scale_s`` returns the time limit of a worker's current work, or 0 if it is idle.
           The longer that limit, the longer the worker may be silent before it counts as lost. The
           second argument has the workers that could not take over the work (see ``_silent``).
+        - ``directory`` holds the run records (``run_record.py``). If it is empty, there are none.
         """
         self._is_request_open = is_open
         self._ends_streams = ends_streams
@@ -96,6 +101,9 @@ class Links:
         disconnected (see ``_await_disconnect``). Only their connection events are read, not their
         messages."""
         self.endpoints = Endpoints(self.dial, self._is_linked, selector, emit, after)
+        self._directory = directory
+        self._inherited = InheritedRuns(directory, emit, after)
+        self.endpoints.on_no_listener = self._inherited.note_ended
         self._outages = Outages()
         self._remote_exits = RemoteExits(selector, after)
         self._pools_keeping_empty: set[str] = set()
@@ -212,6 +220,7 @@ class Links:
                 self._emit(ev.ReplyArrived(action.worker, reply))
                 return
             task = fitted
+        link.runs.note(action.worker.lane, call_id_in(request.envelope), action.remaining_s)
         is_retry = action.attempt > action.declined + 1
         if is_retry and link.target.is_ours and not action.worker.lane:
             is_sent = link.send_after_ping(action, task)
@@ -234,6 +243,8 @@ class Links:
         if link is None:
             is_sent = False
         else:
+            calls = [call_id_in(request.envelope) for request in requests]
+            link.runs.note_batch(calls, max([attempt.remaining_s for attempt in attempts]))
             # The lengths are equal, and ``strict`` would cost 0.1 µs for each message.
             tasks = [*map(link.task_for, attempts, names, requests, traces)]  # noqa: B912
             is_sent = self._send_fitted(link, attempts, tasks)
@@ -340,6 +351,9 @@ class Links:
         link.ends_streams = self._ends_streams
         link.trace_for_ping = self.trace_for_ping
         link.wants_descriptions = self.wants_descriptions and not target.is_ours
+        if target.must_ping:  # only a ping could tell the next balancer that a run has ended
+            link.runs = RunRecord(self._directory, target.address, target.is_ours)
+            link.on_earlier_runs = partial(self._inherited.note_ended, target.address)
         self.open[link.worker] = link
         monitor, replies = link.filenos()
         self._selector.register(replies, selectors.EVENT_READ, partial(self._readable.append, link))

@@ -87,6 +87,8 @@ class Endpoints:
         self._dials = count(1)
         self._host_names = HostNames(after)
         self.key: KeySettings | None = None
+        self.on_no_listener: Callable[[str], None] = lambda address: None
+        """Called with a numeric address that has refused a connection."""
 
     def configure(self, key_path: str | None) -> None:
         """Encrypt tcp connections to workers if there is a key file. Call this before ``add``."""
@@ -195,6 +197,8 @@ class Endpoints:
             return
         if not isinstance(result, str) and result.cannot_start:
             result = LossCause.CANNOT_START
+        if result is LossCause.NO_LISTENER:
+            self.on_no_listener(endpoint.numeric_address)
         if isinstance(result, str):
             endpoint.failed_diagnoses += 1
             self._fail(endpoint, result)

@@ -239,6 +239,7 @@ class LaneLink(Link):
         elif notice.op == "sized" and notice.lane in self._attempts:
             self._sized.add(notice.lane)
         elif notice.op == "pulse":
+            self.on_earlier_runs({*map(lane_of, lane_messages.lanes_in_pulse(frames[-1]))})
             was_blocked = (self._pulses_missed or 0) >= PULSES_MISSED_MAX
             self._pulses_missed = None
             self._blocker = 0

@@ -16,7 +16,7 @@ begun its request. ``lane_link.py`` is for workers with lanes. ``keyed_link.py``
 connections to remote workers.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from functools import partial
 from typing import Any
 
@@ -55,6 +55,7 @@ from balancer.router.links.pongs import (
     offers_descriptions,
 )
 from balancer.router.links.request_fitting import Fitting, with_refusals
+from balancer.router.links.run_record import RunRecord
 from balancer.router.links.worker_socket import Target
 
 _new_tuple = tuple.__new__
@@ -106,6 +107,10 @@ class Link(Connection):
         its open streams is over."""
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         """Returns the tracing data to send with the first ping, if there is any."""
+        self.runs = RunRecord("", target.address, target.is_ours)
+        self.on_earlier_runs: Callable[[Container[int]], None] = lambda lanes: None
+        """Called when the worker has shown that it runs nothing for an earlier balancer any more,
+        except in the given lanes."""
         self.why_unfit: Callable[[str], str] = lambda handler: ""
         """Returns why a worker that names this handler must not serve its pool, or an empty
         text."""
@@ -335,6 +340,7 @@ class Link(Connection):
         if not len(frames[-1]):
             self._lose(LossCause.EMPTY_PONG)
         elif retry is None:
+            self.on_earlier_runs(())
             return self._read_pong(frames)
         elif not self.send_request(*retry):
             self._lose(LossCause.CLOSED)
@@ -469,6 +475,7 @@ class Link(Connection):
 
     def close(self) -> None:
         super().close()
+        self.runs.close()
         # After ``send_after_ping``, the reader refers to a request, which may be large. Free it.
         self._pong_reader = None
 

@@ -27,6 +27,8 @@ from balancer.router.core import actions as act
 from balancer.router.core import events as ev
 
 _COMPLETE = WorkerReply(Outcome.ANSWER, 200)
+_CLIENT_HAS_LEFT = ev.StreamClosed, ev.ClientGone, ev.RequestArrived, ev.RequestsArrived
+"""The events that close a stream because of its client. An arrival does so if it is resent."""
 
 
 class OpenStream:
@@ -186,7 +188,7 @@ class StreamRequests:
         if stream is None:
             return None
         self._remove(stream)
-        if not isinstance(event, ev.StreamClosed | ev.ClientGone):
+        if not isinstance(event, _CLIENT_HAS_LEFT):
             return stream.refusal(Reason.STREAM_OVER)
         return stream.left(event, is_cancelled=isinstance(event, ev.StreamClosed))
 

@@ -237,7 +237,7 @@ class LaneServer:
         lane = self.lanes.get(address)
         if len(frames) == 2 and frames[0] == lane_messages.PULSE[0]:
             self._pulsed_at[address] = monotonic()
-            self.send(address, lane_messages.PULSE)
+            self.send(address, [lane_messages.PULSE[0], self._lanes_of_others(address)])
             self._tell_ended(address, frames[1])
             self._pulses_until_exit = max(0, self._pulses_until_exit - 1)
         elif frames in _ORDERS:
@@ -254,9 +254,14 @@ class LaneServer:
             except WireError as error:
                 self.send(address, worker_messages.encode_error(400, str(error)))
 
+    def _lanes_of_others(self, balancer: Address) -> bytes:
+        """Return the numbers of the lanes that earlier balancers hold, as a pulse lists them."""
+        numbers = {one.envelope[1] for one in self.lanes if one.peer != balancer.peer}
+        return b"".join([one for one in numbers if lane_messages.lane_of(one) > 0])
+
     def _tell_ended(self, process: Address, ended: Blob) -> None:
         peer, _, *rest = process.envelope
-        for number in lane_messages.ended_in_pulse(ended) if isinstance(ended, bytes) else ():
+        for number in lane_messages.lanes_in_pulse(ended):
             if lane := self.lanes.get(Address(process.socket, (peer, number, *rest))):
                 lane.on_silence(True)
 

@@ -8,6 +8,7 @@ the stream's worker can answer it.
 In a process with lanes, ``worker`` below is the stream's lane.
 """
 
+from collections.abc import Container
 from math import inf
 
 from balancer.protocol.vocabulary import (
@@ -145,6 +146,11 @@ class Streams:
         for key in [key for key in self._streams if key[0] == event.client]:
             self._end(key, now)
 
+    def end_calls(self, calls: Container[bytes], now: float) -> None:
+        """End the streams of these calls, because their clients have not got the first chunk."""
+        for key in [key for key, one in self._streams.items() if one.assignment.calls[0] in calls]:
+            self._end(key, now)
+
     def on_idle(self, event: StreamIdle, now: float) -> None:
         """End a stream whose client has not asked for the next chunk within ``stream_idle``, so
         that its worker becomes free."""
@@ -276,9 +282,7 @@ class Streams:
         before = worker.assignment
         assert before is not None
         limits = limits_of_closing(worker.pool.limits, before.limits, now)
-        assignment = Assignment(
-            before.requests, limits, times_out_at(limits), counts_as_sample=False
-        )
+        assignment = Assignment(before.requests, limits, times_out_at(limits), False, before.calls)
         assignment.is_abandoned = True
         self._attempts.assign(worker, assignment)
         self._core.actions.append(CloseStream(worker.id, limits.timeout_s))

@@ -179,6 +179,7 @@ class Workers:
         """Handle a worker that has died or cannot be reached."""
         worker = self._core.pools.find(event.worker)
         if worker is None:  # we may have killed it
+            self._core.killed_runs.pop(event.worker, None)
             self._failover.on_run_ended(event.worker, now, is_certain=not event.is_silent)
             return
         unreached = set()
@@ -226,6 +227,8 @@ class Workers:
             self._core.actions.append(order)
             self._cancel(worker, order, now)
             return
+        calls = [call for one in _assignments_of(worker.at_work()) for call in one.calls]
+        self._core.killed_runs[worker.id] = calls
         position = len(self._core.actions)
         self._lose(worker, failure, now, is_killed=True)
         # Only now is it known whether the requests will run again. The kill must still come before

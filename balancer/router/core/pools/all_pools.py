@@ -77,6 +77,11 @@ class Pools:
     def workers(self) -> Iterator[Worker]:
         return iter(self._workers.values())
 
+    def at_work(self) -> list[Worker]:
+        """Return all workers and lanes that have an assignment, even if they have left their
+        pool."""
+        return [worker for worker in self._up.values() if worker.assignment is not None]
+
     def __len__(self) -> int:
         return len(self._workers)
 

@@ -18,6 +18,9 @@ class Assignment:
     counts_as_sample: bool = True
     """True if the duration of this attempt goes into the pool's estimate of the time per
     request."""
+    calls: tuple[bytes, ...] = ()
+    """The call id of each request. By it, a resent call finds this run even if the request has
+    ended."""
     has_timed_out: bool = False
     is_replaced: bool = False
     """True if this run in a lane has ignored its cancellation, so that a new process was requested

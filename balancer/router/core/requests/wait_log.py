@@ -16,7 +16,8 @@ class WaitCause(StrEnum):
     SUSPECTED = "suspected"
     """It may harm a worker, and so waits until its pool can spare one (``containment.py``)."""
     RUN_ENDING = "run ending"
-    """Its worker is being killed, or its lane was told to cancel it, and that run has not ended."""
+    """An earlier run of it has not ended. That run is being killed or cancelled, or its answer was
+    lost before the client has sent the request again."""
 
 
 WaitLog = tuple[tuple[float, WaitCause | None], ...]

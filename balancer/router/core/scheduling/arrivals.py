@@ -14,6 +14,7 @@ from balancer.router.core.pools.worker_states import State
 from balancer.router.core.requests.request_lifecycle import Request
 from balancer.router.core.requests.requests import Requests
 from balancer.router.core.scheduling.batches import may_share
+from balancer.router.core.scheduling.resent_calls import ResentCalls
 from balancer.router.core.scheduling.scheduler import Scheduler
 from balancer.router.core.scheduling.worker_choice import Choice, choose
 
@@ -21,36 +22,44 @@ from balancer.router.core.scheduling.worker_choice import Choice, choose
 class Arrivals:
     """Handles the events that bring new requests, one or several at once."""
 
-    def __init__(self, core: CoreState, requests: Requests, scheduler: Scheduler) -> None:
+    def __init__(
+        self, core: CoreState, requests: Requests, scheduler: Scheduler, resent: ResentCalls
+    ) -> None:
         self._core = core
         self._requests = requests
         self._scheduler = scheduler
+        self._resent = resent
 
     def on_request(self, event: RequestArrived, now: float) -> None:
         """Accept and schedule a new request, or refuse it."""
-        request = self._requests.admit(event, now)
-        if request is not None:
+        if event.call and (event.resent or event.call in self._resent.counts):
+            self._resent.on_arrivals([event], now)
+        elif (request := self._requests.admit(event, now)) is not None:
             self._scheduler.schedule(request, now)
 
     def on_requests(self, event: RequestsArrived, now: float) -> None:
         """Accept and schedule requests that arrived together.
 
-        Unless some of them can share a batch, the result is the same as if ``on_request`` had been
-        called for each of them.
+        Unless some of them can share a batch or are resent, the result is the same as if
+        ``on_request`` had been called for each of them.
         """
         requests: list[Request] = []
+        resent: list[RequestArrived] = []
         may_differ = not self._requests.routes.are_all_equal
         for arrival in event.arrivals:
-            request = self._requests.admit(arrival, now)
-            if request is not None:
+            if arrival.call and (arrival.resent or arrival.call in self._resent.counts):
+                resent.append(arrival)
+            elif (request := self._requests.admit(arrival, now)) is not None:
                 requests.append(request)
                 if request.placement.affinity is not None or arrival.route is not None:
                     may_differ = True
-        if not may_differ:
+        if may_differ:
+            for _, group in groupby(requests, _destination):
+                self._schedule_group(list(group), now)
+        else:
             self._schedule_group(requests, now)
-            return
-        for _, group in groupby(requests, _destination):
-            self._schedule_group(list(group), now)
+        if resent:
+            self._resent.on_arrivals(resent, now)
 
     def _schedule_group(self, left: list[Request], now: float) -> None:
         """Schedule new requests that have the same pools and the same preferred worker. Where

@@ -75,6 +75,22 @@ class Attempts:
         if pool.hedge_rules is not None:
             pool.hedge_rules.begin_attempt(pool.name, now, self._core.timers)
 
+    def take_over(self, request: Request, worker: Worker, now: float) -> None:
+        """Make the worker's run of the same call the first attempt of this resent request. The run
+        keeps its limit."""
+        assignment = worker.assignment
+        assert assignment is not None
+        request.add_failover_time()
+        start_clock(request, self._core.timers, now)
+        self._end_waits(request)
+        is_batch = len(assignment.requests) > 1
+        request.arrived_at = assignment.limits.started_at  # or reports would show a negative wait
+        request.begin_attempt(worker.id, assignment.limits.started_at, is_batch)
+        ids = [*assignment.requests]
+        ids[assignment.calls.index(request.arrival.call)] = request.id
+        assignment.requests = tuple(ids)
+        assignment.is_abandoned = is_batch
+
     def hedge(self, request: Request, slow: Worker, worker: Worker, now: float) -> None:
         """Send a request to a second worker, too, while the ``slow`` worker still runs it."""
         if worker.lanes is not None:
@@ -146,11 +162,13 @@ class Attempts:
         if not is_next_chunk:
             worker.route = request.arrival.route
         ids: tuple[RequestId, ...] = (request.id,)
+        calls: tuple[bytes, ...] = (request.arrival.call,)
         named_s = request.timeout_s if request.arrival.timeout_s else 0.0
         if len(requests) > 1:
             # The tuple is built from a list. If it were built from a generator, CPython would keep
             # thousands of these tuples in memory after their use.
             ids = tuple([one.id for one in requests])
+            calls = tuple([one.arrival.call for one in requests])
             request = max(requests, key=_DEADLINE)
             named_s = max([one.timeout_s for one in requests if one.arrival.timeout_s], default=0.0)
         limits = worker.pool.limits
@@ -168,7 +186,8 @@ class Attempts:
             is_next_chunk,
             may_be_silent,
         )
-        assignment = Assignment(ids, attempt_limits, times_out_at(attempt_limits), counts_as_sample)
+        due_at = times_out_at(attempt_limits)
+        assignment = Assignment(ids, attempt_limits, due_at, counts_as_sample, calls)
         if own_s:
             is_cut_short = assignment.times_out_at >= request.deadline
             assignment.fix_for_call = LONGER_TIMEOUT if is_cut_short else LONGER_TRY_TIMEOUT

@@ -23,7 +23,7 @@ def test_a_notice_arrives_and_an_invalid_one_has_no_op():
 def test_a_pulse_names_the_lanes_whose_requests_may_have_ended():
     header, ended = lane_messages.encode_pulse([3, 300])
     assert header == lane_messages.PULSE[0]
-    assert list(map(lane_of, lane_messages.ended_in_pulse(ended))) == [3, 300]
+    assert list(map(lane_of, lane_messages.lanes_in_pulse(ended))) == [3, 300]
 
 
 @pytest.mark.parametrize(("offered", "used"), [(LANES_MAX, LANES_MAX), (0, 1), (LANES_MAX + 1, 1)])

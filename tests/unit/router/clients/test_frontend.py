@@ -13,6 +13,7 @@ import pytest
 
 from balancer.protocol.net.listener import CannotBind
 from balancer.protocol.vocabulary import Reason
+from balancer.protocol.wire.client_frames import CALL_ID_BYTES
 from balancer.protocol.wire.client_request import Header
 from balancer.router.clients.open_requests import once_id_digest
 from balancer.router.clients.router import MESSAGES_PER_TURN
@@ -254,6 +255,7 @@ FIELDS_OF_HEADERS = [
     ({"try_timeout_ms": 200}, {"try_timeout_s": 0.2}),
     ({"once": True, "id": "x"}, {"once": True, "id": once_id_digest(Header(id="x", once=True))}),
     ({"only_lengthens": True}, {"only_lengthens": True}),
+    ({"resent": 2}, {"resent": 2}),
     ({"priority": 2}, {"priority": 2}),
     ({"route": "r"}, {"route": "r"}),
     ({"key": "k"}, {"key": "k"}),
@@ -269,12 +271,13 @@ FIELDS_OF_HEADERS = [
 
 def test_each_key_of_a_header_reaches_its_field(loop: Loop, connect: Connect) -> None:
     """A request and a stream are each built from positional arguments, in two places."""
-    client, base = connect(), {"size_bytes": 3, "sender": b"tag"}
+    tag = b"t" * CALL_ID_BYTES
+    client, base = connect(), {"size_bytes": 3, "sender": tag, "call": tag}
     for header, changed in FIELDS_OF_HEADERS:
         header = {**header, "outer": f"{loop.frontend._boot}-7"} if "outer" in header else header
         as_stream = {"hello": True, "stream": "s"}, {"stream": "s"}
         for keys, more in [({}, {})] if "item_of" in header else [({}, {}), as_stream]:
-            client.send_multipart([b"tag", b"", msgpack.packb(header | keys), msgpack.packb("ab")])
+            client.send_multipart([tag, b"", msgpack.packb(header | keys), msgpack.packb("ab")])
             event = loop.arrival()
             assert event == RequestArrived(event.request, event.client, **base | changed | more)
     tested = {name for _, changed in FIELDS_OF_HEADERS for name in changed}
