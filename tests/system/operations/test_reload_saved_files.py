@@ -109,8 +109,12 @@ def test_a_setup_that_fails_is_shown_once(project: Path) -> None:
     """Only the new workers find that out, both at the same time."""
     broken = "class answer:\n    def setup(self):\n        1 / 0\n    def __call__(self, _): ...\n"
     with watching(project, "jobs:answer", 2) as cluster:
+        cluster.wait_for_workers(2)
+        before = process_tree(cluster.launcher.pid)
         save(project, broken)
         cluster.wait_for_log("reload stopped at answer-")
+        # An error that comes after the next save is shown again.
+        wait_until(lambda: process_tree(cluster.launcher.pid) <= before, what="both have failed")
         wait_for_answer(cluster, "old")
         save(project, ANSWER.format("new"))
         wait_for_answer(cluster, "new")
