@@ -52,7 +52,7 @@ def test_the_call_ends_after_the_longer_of_both_times(deadline_ms, timeout_s):
         link.advance(now + timeout_s - 0.01)
         assert not link.ended
         assert link.next_deadline() == call.ends_at
-        link.advance(now + timeout_s + 1)
+        link.advance(call.ends_at)
         assert f"No answer within {timeout_s:g} s" in call.reply().error
         assert call.reply().error.endswith("(--try-timeout) above your longest job.")
 
@@ -62,7 +62,7 @@ def test_a_call_that_passes_its_own_timeout_is_told_to_raise_that_too():
     with balancing(silence) as up, closing(Connection(up.address, now)) as link:
         call = link.submit(PackedRequest.pack(1, timeout_s=30, once=False), None, now)
         wait_until(lambda: link.advance(now) or call.is_sent)
-        link.advance(now + 31)
+        link.advance(call.ends_at)
         assert "longest job, and give the call a longer timeout" in call.reply().error
 
 

@@ -9,8 +9,9 @@ import zmq
 from balancer.client.call import PackedRequest
 from balancer.client.connection.call_queue import CallQueue
 from balancer.client.connection.connection import Connection
-from tests.support.client.connection import advance_until
-from tests.support.waiting import NEVER_S
+from tests.support.client.connection import advance_until, submit
+from tests.support.fakes.fake_balancer import balancing, held, silence
+from tests.support.waiting import NEVER_S, wait_until
 
 
 def test_calls_wait_in_the_client_while_the_balancer_reads_none(tmp_path):
@@ -31,3 +32,22 @@ def test_calls_that_have_left_the_queue_cost_nothing_more():
     assert isinstance(queue.unsent, OrderedDict)
     queue.reset([])
     assert isinstance(queue.unsent, OrderedDict)
+
+
+def test_a_program_that_was_suspended_beyond_a_deadline_still_reads_the_answer():
+    with balancing(held) as up, closing(Connection(up.address, monotonic())) as connection:
+        call = submit(connection)
+        advance_until(connection, lambda: up.asked)
+        connection.advance(resumed_at := call.ends_at + 10)
+        up.release()
+        wait_until(lambda: connection.advance(resumed_at) or connection.ended)
+        assert call.reply().body == 1
+
+
+def test_a_program_that_is_always_late_waits_longer_only_once():
+    with balancing(silence) as up, closing(Connection(up.address, monotonic())) as connection:
+        call = submit(connection)
+        advance_until(connection, lambda: up.asked)
+        connection.advance(call.ends_at + 10)
+        connection.advance(call.ends_at + 20 + call.timeout_s)
+        assert call.reply().status == 504
