@@ -3,9 +3,11 @@
 libzmq sends a PING of ZeroMQ's protocol on the connection to each worker that supports it. In the
 worker, libzmq's I/O thread answers it, not the handler. So a handler that is stuck in a loop still
 passes the heartbeat, and only the timeout of its request detects it. A connection that stays silent
-for too long counts as lost. If the worker is local and its process is frozen, the launcher, which
-has started it, then kills it. A PING cannot overtake a large request that a frozen worker does not
-read, so the launcher also looks for frozen workers by itself.
+for too long counts as lost.
+
+A worker of the launcher gets no heartbeat where the launcher can see that a process is frozen, as
+on Linux. The answer to a PING waits behind a large result, so a worker that sends slowly would
+count as lost.
 
 If the balancer gives up a busy remote worker, the work that the worker has done so far is wasted.
 So the longer the time limit of its current request, the longer such a worker may be silent.

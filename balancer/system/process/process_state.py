@@ -50,6 +50,11 @@ def is_frozen(pid: int) -> bool:
     return stat_fields(pid)[:1] in ([b"T"], [b"t"])
 
 
+def can_tell_frozen() -> bool:
+    """Return True if ``is_frozen`` works on this system."""
+    return bool(stat_fields(os.getpid()))
+
+
 def descendants(pid: int) -> Iterator[int]:
     """Yield the pids of the process's children, their children and so on. Linux only."""
     with suppress(OSError):

@@ -26,7 +26,7 @@ def freeze_next_worker(cluster, client):
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells that a process is frozen")
 @pytest.mark.real_limits
 @pytest.mark.parametrize("options", [(), ("--preload",), ("--concurrency", "2")], ids=str)
-def test_the_heartbeat_notices_a_frozen_worker_behind_a_large_request(options):
+def test_a_frozen_worker_is_noticed_behind_a_large_request(options):
     with LaunchedCluster(*ECHO, *options) as cluster, asker(cluster.address) as client:
         frozen = freeze_next_worker(cluster, client)
         reply = client.ask(bytes(1_000_000))
