@@ -39,6 +39,8 @@ class Connections:
         self._on_ended = on_ended
         self._throttle = LogThrottle()
         self._monitor = Monitor(context, router, _ACCEPTED | _GREETED | _DISCONNECTED)
+        self.accepted = 0
+        """How many connections libzmq has accepted so far."""
         self._clients: dict[int, set[ConnectedClient]] = {}
         """The clients of each open descriptor. There are several if the descriptor was reused
         before the first message of an earlier client was read."""
@@ -87,6 +89,7 @@ class Connections:
                 self._ungreeted.clear()
                 continue
             changed.add(descriptor)
+            self.accepted += event == _ACCEPTED
             # An accept ends the descriptor's earlier connection, too. libzmq reports no disconnect
             # if it has closed a connection on our behalf, as for a handover or an ``unbind``.
             self._surplus.discard(descriptor)

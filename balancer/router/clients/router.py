@@ -76,6 +76,7 @@ class Router:
         self._send: Callable[..., Any] = MethodType(Socket.send, self.socket)
         self._poll_items = [(self.socket, int(zmq.POLLIN))]
         self._listener: Listener | None = None
+        self._first_number = _first_number_of(context, self.socket)
         self._connections = Connections(context, self.socket, connections_max, on_full, self._end)
         self.clients: dict[bytes, ConnectedClient] = {}
         """The clients by their routing ids."""
@@ -161,12 +162,13 @@ class Router:
             except zmq.Again:
                 self.is_readable = self._may_have_lost_signal = False
                 break
-            if routing_id[0]:  # the ids that libzmq makes up begin with 0
+            client = clients.get(routing_id)
+            is_named = self._is_name(routing_id) if client is None else client.is_named
+            if is_named:
                 self._guard_names(True)
             frame = receive(_NOBLOCK, False)
-            client = clients.get(routing_id)
-            if client is None or routing_id[0]:
-                client = self._identify(routing_id, frame)
+            if client is None or is_named:
+                client = self._identify(routing_id, frame, is_named)
             frames = [frame.bytes if len(frame) < LARGE_BYTES else frame]
             while frame.more:
                 frame = receive(_NOBLOCK, False)
@@ -179,7 +181,7 @@ class Router:
             self.is_readable = True
         return self._remove(left) if left else []
 
-    def _identify(self, routing_id: bytes, frame: zmq.Frame) -> ConnectedClient:
+    def _identify(self, routing_id: bytes, frame: zmq.Frame, is_named: bool) -> ConnectedClient:
         """Return the client that has sent a frame under a new routing id, or under a name.
 
         Descriptors are reused, so the events of the connections are read first. Any later end of
@@ -194,7 +196,8 @@ class Router:
             if old.descriptor == descriptor and not is_reused:
                 return old
             self._connections.end(old)
-        client = self.clients[routing_id] = ConnectedClient(routing_id, descriptor, self._send)
+        client = ConnectedClient(routing_id, descriptor, self._send, is_named=is_named)
+        self.clients[routing_id] = client
         if descriptor is None:
             self._unmatched.add(client)
         else:
@@ -215,6 +218,19 @@ class Router:
             return False
 
     # --- names ------------------------------------------------------------------------------------
+
+    def _is_name(self, routing_id: bytes) -> bool:
+        """Return True if a client has chosen this routing id.
+
+        libzmq does not tell, and a name may look like an id of its own: a zero byte and a number of
+        32 bits. But it counts these numbers up from a random start, by at most one for each
+        connection. So any other number is a name.
+        """
+        if len(routing_id) != 5 or routing_id[0]:
+            return True
+        self._connections.read_events()
+        steps = (int.from_bytes(routing_id) - self._first_number) % 2**32
+        return steps > self._connections.accepted
 
     def _release_names(self) -> None:
         """Let new connections take names over again, unless a named client waits. Call this before
@@ -285,6 +301,16 @@ def _open_socket(context: zmq.SyncContext, max_body_bytes: int) -> zmq.Socket[by
     router.tcp_keepalive_intvl = KEEPALIVE["TCP_KEEPINTVL"]
     router.tcp_keepalive_cnt = KEEPALIVE["TCP_KEEPCNT"]
     return router
+
+
+def _first_number_of(context: zmq.SyncContext, router: zmq.Socket[bytes]) -> int:
+    """Return the number in the first routing id that a new ROUTER makes up."""
+    router.bind("inproc://first-number")
+    with context.socket(zmq.DEALER) as probe:
+        probe.connect("inproc://first-number")
+        probe.send(b"")
+        routing_id, _ = router.recv_multipart()
+    return int.from_bytes(routing_id)
 
 
 def _descriptor_of(frame: zmq.Frame) -> int | None:

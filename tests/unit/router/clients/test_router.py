@@ -126,16 +126,26 @@ def test_closing_ends_although_clients_leave_just_then_with_unsent_replies(tmp_p
 # --- names ----------------------------------------------------------------------------------------
 
 
+NAMES = pytest.mark.parametrize("name", [b"me", b"\0\0\0\7", b"\0\0\0\0\7"], ids=bytes.hex)
+"""The last has the form of the ids that libzmq makes up."""
+
+
+def ready_as(name):
+    identity = b"\x08Identity" + len(name).to_bytes(4) + name
+    return READY[:1] + bytes([READY[1] + len(identity)]) + READY[2:] + identity
+
+
+@NAMES
 @pytest.mark.parametrize("is_noticed", [True, False], ids=["noticed", "not yet noticed"])
-def test_a_new_connection_of_the_same_name_gets_no_earlier_answer(loop, connect, is_noticed):
-    old = ask(loop, first := connect(routing_id=b"me"))
+def test_a_new_connection_of_the_same_name_gets_no_earlier_answer(loop, connect, is_noticed, name):
+    old = ask(loop, first := connect(routing_id=name))
     first.close(0)
     if is_noticed:
         assert loop.read() == [ClientGone(old.client)]
     else:
         loop.wait_for_signal(urgent_only=True)
         loop.answer(old, "old")
-    (second := connect(routing_id=b"me")).send_multipart(REQUEST)
+    (second := connect(routing_id=name)).send_multipart(REQUEST)
     new = loop.read(1 if is_noticed else 2)
     [new] = [event for event in new if isinstance(event, RequestArrived)]
     assert new.client != old.client
@@ -159,27 +169,36 @@ def test_an_unread_request_is_not_taken_for_that_of_the_next_connection(loop):
         assert gone == ClientGone(request.client)
 
 
-def test_a_name_is_not_taken_from_a_client_that_waits(loop, connect):
-    request = ask(loop, waiting := connect(routing_id=b"me"))
-    ready = READY[:1] + bytes([READY[1] + 15]) + READY[2:] + b"\x08Identity\0\0\0\x02me"
+@NAMES
+def test_a_name_is_not_taken_from_a_client_that_waits(loop, connect, name):
+    request = ask(loop, waiting := connect(routing_id=name))
     with raw_client(loop, GREETING) as intruder:
         assert receives(intruder, b"ROUTER")
-        intruder.sendall(ready + b"\x04\x07\x04PING\0\0")
+        intruder.sendall(ready_as(name) + b"\x04\x07\x04PING\0\0")
         assert receives(intruder, b"PONG")
         loop.assert_idle()
         loop.answer(request, "mine")
         assert body_from(waiting) == "mine"
 
 
-def test_a_name_is_taken_from_a_client_that_does_not_wait(loop, connect):
-    old = ask(loop, first := connect(routing_id=b"me", reconnect_ivl=-1))
+@NAMES
+def test_a_name_is_taken_from_a_client_that_does_not_wait(loop, connect, name):
+    old = ask(loop, first := connect(routing_id=name, reconnect_ivl=-1))
     loop.answer(old, "old")
     assert body_from(first) == "old"
-    (second := connect(routing_id=b"me")).send_multipart(REQUEST)
+    (second := connect(routing_id=name)).send_multipart(REQUEST)
     new, gone = loop.read(2)
     assert gone == ClientGone(old.client)
     loop.answer(new, "new")
     assert body_from(second) == "new"
+
+
+def test_no_id_that_libzmq_has_made_up_counts_as_a_name(loop, connect):
+    early = connect()
+    for _ in range(20):
+        ask(loop, connect())
+    ask(loop, early)
+    assert [one.is_named for one in loop.frontend.router.clients.values()] == [False] * 21
 
 
 # --- ZMTP 1 ---------------------------------------------------------------------------------------
@@ -195,6 +214,13 @@ def test_a_client_of_zmtp_1_keeps_its_id_although_it_is_forgotten_while_idle(loo
         wait_until(lambda: not loop.frontend.router.clients, step=loop.quiet_turn)
         raw.sendall(request)
         assert loop.arrival().client == first.client
+
+
+def test_the_name_of_a_client_of_zmtp_1_is_not_taken_for_the_id_of_another(loop, connect):
+    other = ask(loop, connect())
+    name = bytes([len(other.client) + 1, 0]) + other.client
+    with raw_client(loop, name + b"\x01\x01" + b"\x02\0x"):
+        assert loop.arrival().client != other.client
 
 
 # --- too many connections -------------------------------------------------------------------------
