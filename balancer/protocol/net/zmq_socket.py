@@ -15,7 +15,7 @@ from types import MethodType
 from typing import Any, cast
 
 import zmq
-from zmq.backend import Socket
+from zmq.backend import Socket, zmq_poll
 from zmq.utils import garbage
 
 from balancer.protocol.wire.encoding import LARGE_BYTES
@@ -132,3 +132,12 @@ class Monitor:
         I/O thread of the whole context may block (https://github.com/zeromq/libzmq/issues/2829)."""
         self._watched.disable_monitor()
         self._pair.close(0)
+
+    def close_after_socket(self) -> None:
+        """Wait until libzmq has freed the watched socket, which must be closed, and then close the
+        monitor. libzmq does that when the socket's last messages are written, or its linger is
+        over. It then ends its side of the monitor, so that ours can no longer send."""
+        pair = self._pair
+        while not pair.closed and int(pair.getsockopt(zmq.EVENTS)) & zmq.POLLOUT:
+            zmq_poll([(self.fileno(), _POLLIN)])
+        pair.close(0)
