@@ -110,6 +110,7 @@ class Frontend:
             connections_max=connections_max,
             on_full=on_full,
             on_message=self._on_message,
+            on_name=self._refusal_log.log_identity,
             waiting_clients=lambda: (request.client for request in self.open_requests.values()),
         )
 

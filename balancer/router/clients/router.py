@@ -55,17 +55,20 @@ class Router:
         connections_max: int,
         on_full: Callable[[int], None],
         on_message: Callable[[ConnectedClient, list[Any]], None],
+        on_name: Callable[[], None],
         waiting_clients: Callable[[], Iterable[ConnectedClient]],
     ) -> None:
         """Create the socket; ``bind`` makes it listen.
 
         Descriptors are registered in ``selector``, with a callback as each key's data. ``after``
         schedules a delayed call. ``read`` passes each message's frames to ``on_message``.
-        ``waiting_clients`` returns the client of each open request. ``Connections`` explains
-        ``connections_max`` and ``on_full``.
+        ``on_name`` is called for each new client that has chosen a name. ``waiting_clients``
+        returns the client of each open request. ``Connections`` explains ``connections_max`` and
+        ``on_full``.
         """
         self._after = after
         self._on_message = on_message
+        self._on_name = on_name
         self._waiting_clients = waiting_clients
         self.context = context = zmq.Context()
         """A context of its own gives the socket its own I/O thread. So a flood or the encryption of
@@ -198,6 +201,8 @@ class Router:
             self._connections.end(old)
         client = ConnectedClient(routing_id, descriptor, self._send, is_named=is_named)
         self.clients[routing_id] = client
+        if is_named:
+            self._on_name()
         if descriptor is None:
             self._unmatched.add(client)
         else:

@@ -193,6 +193,16 @@ def test_a_name_is_taken_from_a_client_that_does_not_wait(loop, connect, name):
     assert body_from(second) == "new"
 
 
+@NAMES
+def test_the_log_says_once_that_a_client_has_set_an_identity(loop, connect, name):
+    ask(loop, connect())
+    assert loop.refusals == []
+    for one in name, name + b"2":
+        ask(loop, connect(routing_id=one))
+        [line] = loop.refusals
+        assert "ZMQ_IDENTITY" in line
+
+
 def test_no_id_that_libzmq_has_made_up_counts_as_a_name(loop, connect):
     early = connect()
     for _ in range(20):
