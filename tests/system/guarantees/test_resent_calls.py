@@ -18,10 +18,11 @@ from tests.support.clusters.steps import balancer_pid
 from tests.support.machines.remote_worker import SECRET, Worker, cluster_for
 from tests.support.ports import free_address
 from tests.support.proxy import Proxy
-from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 JOBS = "tests.system.guarantees.resent_jobs:Jobs"
 ONE_RUN = ["a begins", "a ends"]
+TIMEOUT_S = 2 * PATIENCE_S
 LANES = ("--concurrency", "3")
 
 
@@ -54,32 +55,35 @@ def call_quick(cluster):
 
 def let_the_run_end(cluster, folder):
     """Open the gate, after a second run has had a free worker and time to begin."""
-    assert call_quick(cluster) == "quick"
-    time.sleep(1)  # two pulses of a worker with lanes
-    (folder / "gate").touch()
+    try:
+        assert runs(folder) == ONE_RUN[:1]
+        assert call_quick(cluster) == "quick"
+        time.sleep(1)  # two pulses of a worker with lanes
+    finally:
+        (folder / "gate").touch()
 
 
 def call(address, folder):
-    with Client(address, timeout=NEVER_S) as client:
+    with Client(address, timeout=TIMEOUT_S) as client:
         return client.function("job")(folder, "a")
 
 
 def call_async(address, folder):
     async def main():
-        async with AsyncClient(address, timeout=NEVER_S) as client:
+        async with AsyncClient(address, timeout=TIMEOUT_S) as client:
             return await client.function("job")(folder, "a")
 
     return asyncio.run(main())
 
 
 def call_in_map(address, folder):
-    with Client(address, timeout=NEVER_S) as client:
+    with Client(address, timeout=TIMEOUT_S) as client:
         [result] = client.function("job").map([folder], ["a"])
     return result
 
 
 def call_stream(address, folder):
-    with Client(address, timeout=NEVER_S) as client:
+    with Client(address, timeout=TIMEOUT_S) as client:
         result, last = client.function("rows").stream(folder, "a")
     assert last == "last"
     return result
