@@ -15,6 +15,7 @@ from tests.faults.mutants.table import Mutant
 from tests.faults.simulation.campaign import collect_garbage_rarely
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.report import kind_of
+from tests.faults.simulation.resends.world import play_resends
 from tests.faults.simulation.simulator import play
 from tests.faults.simulation.situations.situations import names
 from tests.faults.simulation.watchdog import Stuck
@@ -129,6 +130,8 @@ def hunt(mutant: Mutant, seeds: int) -> Catch:
     play_seed = play_lanes if mutant.needs_lanes else partial(play, ignored=set(names()))
     if mutant.needs_ranges:
         play_seed = play_ranges
+    if mutant.needs_resends:
+        play_seed = play_resends
     for seed in range(seeds) if known is None else (known, *range(seeds)):
         try:
             error = play_seed(seed, core).error

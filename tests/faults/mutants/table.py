@@ -16,6 +16,7 @@ from tests.faults.mutants.table_of_scheduling import SCHEDULING
 from tests.faults.mutants.table_of_sessions import SESSIONS
 from tests.faults.mutants.table_of_slow_requests import SLOW_REQUESTS
 from tests.faults.mutants.table_of_workers import WORKERS
+from tests.faults.simulation.resends.table_of_bugs import RESENDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,12 +30,13 @@ class Mutant:
     needs_lanes: bool = False
     """True if only a world with concurrency can show it."""
     needs_ranges: bool = False
+    needs_resends: bool = False
 
 
 _TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, LIMITS, SESSIONS, HEDGES, OVERFLOW, CONTAINMENT)
 MUTANTS = tuple(
-    Mutant(name, file, old, new, needs_lanes=table is LANES, needs_ranges=table is RANGES)
-    for table in (*_TABLES, OVERLOAD, FAILING_WORKERS, SLOW_REQUESTS, LANES, RANGES)
+    Mutant(name, file, old, new, table is LANES, table is RANGES, table is RESENDS)
+    for table in (*_TABLES, OVERLOAD, FAILING_WORKERS, SLOW_REQUESTS, LANES, RANGES, RESENDS)
     for file, bugs in table.items()
     for name, (old, new) in bugs.items()
 )

@@ -16,6 +16,7 @@ Read in this order:
 - ``tape.py`` makes and records every random decision.
 - ``worlds/`` has the clients, workers, launcher and faults. Begin with ``scenario.py``. The worlds
   of ``items.py`` and ``views.py`` need no model: they judge by what a user sees.
+- ``resends/`` has worlds of that sort in which connections are cut and the balancer restarts.
 - ``records/`` has the model of what the core should know. Begin with ``records.py``.
 - ``checks/`` has the rules. Begin with ``checkers.py``.
 - ``situations/`` names rare situations, to show that the seeds reach them.

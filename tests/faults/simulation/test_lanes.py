@@ -29,7 +29,7 @@ def test_the_campaign_draws_lanes_for_some_seeds_and_leaves_the_others_as_they_a
     assert 0 < len(with_lanes) < len(results)
     for seed, result in enumerate(results):
         assert worlds.replay(result.recording).digest() == result.digest()
-        if result.recording.keys().isdisjoint({"world", "ranges", "items", "views"}):
+        if result.recording.keys().isdisjoint({"world", "ranges", "items", "views", "resends"}):
             assert simulator.play(seed).digest() == result.digest()
 
 

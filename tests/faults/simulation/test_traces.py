@@ -45,6 +45,10 @@ class TracedCore(Dispatcher):
         for forward in (forward for action in actions for forward in forwards_in(action)):
             self._sent[forward.request].add((forward.attempt, forward.worker.slot))
             changed.add(forward.request)
+        # A resent call may take over a run, which is then its first attempt without being sent.
+        for resent in (one for one in self.requests() if one.arrival.resent and one.runs.workers):
+            self._sent[resent.id].add((1, resent.runs.workers[0].slot))
+            changed.add(resent.id)
         for request in changed & self._sent.keys():
             [trace] = self._monitoring.trace(self, {"request": f"{request:09}"}, now, now)
             listed = {(one["attempt"], one["worker"]) for one in trace["tries"]}
