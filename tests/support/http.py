@@ -34,7 +34,13 @@ class HttpClient:
         self.host = host or f"127.0.0.1:{port}"
 
     def request(
-        self, method: str, path: str, headers: Mapping[str, str] | None = None, body: bytes = b""
+        self,
+        method: str,
+        path: str,
+        headers: Mapping[str, str] | None = None,
+        body: bytes = b"",
+        *,
+        may_be_cut: bool = False,
     ) -> Answer:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)
         try:
@@ -42,6 +48,10 @@ class HttpClient:
             response = connection.getresponse()
             head = {name.lower(): value for name, value in response.getheaders()}
             return Answer(response.status, head, response.read())
+        except http.client.IncompleteRead as cut:
+            if not may_be_cut:
+                raise
+            return Answer(response.status, head, cut.partial)
         finally:
             connection.close()
 
@@ -53,6 +63,11 @@ class HttpClient:
         """Send the value as JSON, or bytes as they are."""
         body = value if isinstance(value, bytes) else json.dumps(value).encode()
         return self.request("POST", path, _named(headers), body)
+
+    def post_until_cut(self, path: str, value: Any, **headers: str) -> Answer:
+        """Like ``post``, but return what has arrived even if the response is incomplete."""
+        body = json.dumps(value).encode()
+        return self.request("POST", path, _named(headers), body, may_be_cut=True)
 
     def connect(self) -> socket.socket:
         return socket.create_connection(("127.0.0.1", self.port), timeout=PATIENCE_S)

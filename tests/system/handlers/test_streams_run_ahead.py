@@ -150,7 +150,7 @@ def test_a_worker_with_a_key_runs_ahead_too(tmp_path: Path) -> None:
 
 def test_an_http_client_gets_the_chunks_before_one_that_is_not_json() -> None:
     with gateway(JOBS, "-w", "2", *LONG_TIMEOUTS) as api:
-        answer = api.post("/then_nan", 3000, Accept="application/x-ndjson")
+        answer = api.post_until_cut("/then_nan", 3000, Accept="application/x-ndjson")
     *chunks, error = map(json.loads, answer.body.splitlines())
     assert chunks == list(range(3000))
     assert error["pieces"] == 3000

@@ -51,7 +51,7 @@ def api(broken: Path, dashboard: HttpClient) -> Iterator[Gateway]:
 def test_a_caller_gets_an_id_that_finds_the_text_in_the_log(
     api: Gateway, path: str, value: int, accept: str
 ) -> None:
-    answer = api.post(path, value, Accept=accept)
+    answer = api.post_until_cut(path, value, Accept=accept)
     assert SECRET not in f"{answer.headers} {answer.text}"
     error = json.loads(answer.text.splitlines()[-1])
     what = {"/retries": "raised Retry", "/returns": "failed"}.get(path, "raised ConnectionError")

@@ -5,6 +5,7 @@ import json
 import os
 import signal
 from collections.abc import Iterator
+from http.client import IncompleteRead
 from pathlib import Path
 
 import pytest
@@ -96,8 +97,10 @@ def test_an_error_before_the_first_chunk_has_a_status(api: Gateway) -> None:
     assert api.post("/nowhere", 0, Accept=LINES).status == 404
 
 
-def test_a_later_error_is_the_last_chunk(api: Gateway) -> None:
-    *chunks, error = api.post("/fail", 2, Accept=LINES).body.splitlines()
+def test_a_later_error_is_the_last_chunk_and_leaves_lines_incomplete(api: Gateway) -> None:
+    with pytest.raises(IncompleteRead) as cut:
+        api.post("/fail", 2, Accept=LINES)
+    *chunks, error = cut.value.partial.splitlines()
     assert chunks == [b"0", b"1"]
     assert json.loads(error) == {
         "error": "ValueError: no more",
@@ -112,11 +115,24 @@ def test_a_later_error_is_the_last_chunk(api: Gateway) -> None:
     assert (json.loads(data)["reason"], json.loads(data)["pieces"]) == ("not_json", 1)
 
 
+def test_over_http_1_0_the_line_of_an_error_is_followed_by_a_reset(api: Gateway) -> None:
+    """Such a body has no chunks, so a normal close would complete it."""
+    lines: list[bytes] = []
+    with api.connect() as connection, connection.makefile("rb") as response:
+        head = f"POST /fail HTTP/1.0\r\nHost: {api.host}\r\nAccept: {LINES}\r\n"
+        connection.sendall(f"{head}Content-Length: 1\r\n\r\n2".encode())
+        with pytest.raises(ConnectionResetError):
+            lines.extend(response)
+    assert json.loads(lines[-1])["pieces"] == 2
+
+
 def test_a_killed_worker_ends_its_stream_without_a_second_run(api: Gateway, file: Path) -> None:
     with api.stream("/pids", str(file)) as response:
         pid = int(response.readline())
         os.kill(pid, signal.SIGKILL)
-        *chunks, last = response.read().splitlines()
+        with pytest.raises(IncompleteRead) as cut:
+            response.read()
+    *chunks, last = cut.value.partial.splitlines()
     error = json.loads(last)
     assert error["pieces"] == 1 + len(chunks)
     assert "The stream ended after " in error["error"]

@@ -32,9 +32,8 @@ LINES = {"Accept": "application/x-ndjson"}
 def test_an_answer_that_the_gateway_cannot_send_is_counted_and_logged(path, value, headers, cause):
     with gateway(JOBS, "-w1", workers=1) as http:
         for _ in range(3):
-            assert (
-                "cannot be written" in http.post(path, value, X_Request_Id="id-7", **headers).text
-            )
+            answer = http.post_until_cut(path, value, X_Request_Id="id-7", **headers)
+            assert "cannot be written" in answer.text
         wait_until(lambda: http.cluster.look()["http_errors"] == {"500": 3})
         line = http.cluster.wait_for_log("was replaced by error 500")
     assert all(part in line for part in (f"'{path}'", "Jobs-1", "'id-7'", cause))
