@@ -138,7 +138,7 @@ def all_hang(workers, queue):
     yield
     for _ in range(4 * workers):
         core.wait(1 / workers)
-    assert not core.dispatcher.pools.serving()
+    assert not any(pool.serving for pool in core.dispatcher.pools)
 
 
 def killed_workers_end(workers, queue):

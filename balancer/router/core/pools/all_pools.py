@@ -85,10 +85,6 @@ class Pools:
     def __len__(self) -> int:
         return len(self._workers)
 
-    def serving(self) -> int:
-        """Return how many requests the workers in rotation take at once."""
-        return sum(pool.serving * pool.concurrency for pool in self)
-
     def count_lanes(self) -> int:
         """Return how many requests all workers take at once, those that are down included."""
         return sum(len(pool.workers) * pool.concurrency for pool in self.order)

@@ -4,6 +4,7 @@ A request is *open* from its acceptance until it is answered, refused or dropped
 """
 
 from collections import defaultdict
+from collections.abc import Sequence
 from math import inf
 
 from balancer.protocol.pool_settings import APP_ROUTE
@@ -171,7 +172,7 @@ class Requests:
             event.request,
             reason,
             may_have_run=reason is Reason.DUPLICATE,
-            retry_after_s=self._retry_after_s(reason),
+            retry_after_s=self._retry_after_s(reason, self.routes.serving(event.route)),
             arrived_at=now,
             route=event.route,
         )
@@ -244,7 +245,7 @@ class Requests:
         while request.phase is Phase.RUNNING and request.runs.worker is not None:
             self.record_failed_attempt(request, request.runs.worker, AttemptFailure.TIMEOUT, now)
         self._close(request, Step.REFUSED)
-        retry_s = self._retry_after_s(reason)
+        retry_s = self._retry_after_s(reason, request.placement.pools_left())
         if is_overload:
             # An overloaded pool lets a request wait for at most half of its timeout. So the
             # requests that wait now will be gone after that time.
@@ -340,16 +341,15 @@ class Requests:
             )
         )
 
-    def _retry_after_s(self, reason: Reason) -> float | None:
+    def _retry_after_s(self, reason: Reason, pools: Sequence[Pool]) -> float | None:
         """Return an estimate of how long a refused client should wait before it sends the request
-        again. Return None if there is no estimate for this reason."""
+        for these pools again. Return None if there is no estimate for this reason."""
         if reason is Reason.NO_WORKERS:
             return self._core.limits.grace_s
-        if reason in (Reason.QUEUE_FULL, Reason.QUEUE_TIMEOUT, Reason.CLIENT_LIMIT):
-            pools = self._core.pools
-            service_s = max((pool.service.mean_s for pool in pools), default=0.0)
-            waits_s = (len(self.queue) + 1) * service_s / max(1, pools.serving())
-            return waits_s or None
+        if pools and reason in (Reason.QUEUE_FULL, Reason.QUEUE_TIMEOUT, Reason.CLIENT_LIMIT):
+            pool = next((one for one in pools if one.serving), pools[0])
+            work_s = (self.queue.count_in(pool) + 1) * pool.service.mean_s
+            return work_s / max(1, pool.serving * pool.concurrency) or None
         return None
 
 

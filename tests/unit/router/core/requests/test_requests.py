@@ -2,6 +2,7 @@
 
 import pytest
 
+from balancer.protocol.pool_settings import PoolSettings
 from balancer.protocol.vocabulary import Reason, RequestId
 from balancer.router.core.events import DrainStarted, RequestUnreadable
 from tests.support.core.story import Story, answer, empty, request
@@ -28,6 +29,19 @@ def test_a_refusal_for_lack_of_room_estimates_when_to_retry() -> None:
     story.at(1002.0, *(request(number, "one") for number in (3, 4, 5)))
     story.at(1002.0, request(6, "two"))
     assert (story.refusal().reason, story.refusal().retry_after_s) == (Reason.QUEUE_FULL, 2.0)
+
+
+@pytest.mark.parametrize("limit", [{"queue_limit": 4}, {"client_limit": 7}], ids=str)
+@pytest.mark.parametrize(("route", "expected_s"), [("quick", 2.0), ("slow", 16.0)])
+def test_retry_after_follows_the_pool_of_the_request(limit, route, expected_s) -> None:
+    settings = {name: PoolSettings(handler_name=name) for name in ("quick", "slow")}
+    story = Story(pools={"quick": "a b", "slow": "c"}, settings=settings, **limit)
+    story.at(1000.0, request(1, route="quick"), request(2, route="slow"))
+    story.at(1001.0, answer("b"), answer("a"))
+    story.at(1008.0, answer("c"))
+    routes = [*["quick"] * 5, *["slow"] * 2, route]
+    story.at(1008.0, *(request(number, route=one) for number, one in enumerate(routes, 3)))
+    assert story.refusal().retry_after_s == expected_s
 
 
 def test_retry_after_follows_the_durations_of_requests_slowly() -> None:
