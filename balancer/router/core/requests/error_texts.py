@@ -17,7 +17,7 @@ ERRORS: dict[Reason, str] = {
         "Error 409: Conflict. A request with the option 'once' and the same id was already "
         "accepted."
     ),
-    Reason.POISONED: "Error 500: Poisoned. This request killed or hung one worker after another.",
+    Reason.POISONED: "Error 500: Poisoned. Too many workers died or hung with this request.",
     Reason.EXHAUSTED: f"{_SERVICE_UNAVAILABLE} No downstream server could process this frame.",
     Reason.NO_WORKERS: f"{_SERVICE_UNAVAILABLE} No worker is up.",
     Reason.QUEUE_FULL: f"{_SERVICE_UNAVAILABLE} The queue is full.",

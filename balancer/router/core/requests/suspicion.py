@@ -28,7 +28,7 @@ class Suspicion:
     """True if an attempt of the request has timed out while its worker's event loop was blocked,
     and no other request is known to have blocked the loop."""
     strikes: int = 0
-    """How many workers the request has certainly killed or hung. When this reaches
+    """How many workers have died or hung while they ran only this request. When this reaches
     ``Limits.strikes``, the request is refused."""
 
     @property

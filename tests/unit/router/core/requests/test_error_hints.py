@@ -11,7 +11,7 @@ from balancer.router.core.events import (
     SlotRemoved,
     WorkerLost,
 )
-from balancer.router.core.requests.error_texts import LONGER_TRY_TIMEOUT
+from balancer.router.core.requests.error_texts import ERRORS, LONGER_TRY_TIMEOUT
 from tests.support.core.failure_sequences import MODES
 from tests.support.core.story import (
     POOL,
@@ -271,3 +271,15 @@ def test_a_death_is_not_described_by_the_end_of_the_slots_earlier_process():
     story.at(START, crashes("a"), *comes_up("a#2"), request(1, once=True), SlotRemoved("a"))
     assert "a died while it had the request" in story.refusal().detail
     assert "SIGSEGV" not in story.refusal().detail
+
+
+def test_after_kills_from_outside_the_error_does_not_say_who_has_killed() -> None:
+    story = Story(*"abcdefghij")
+    story.at(1000.0, request(1))
+    kills = [WorkerLost(worker_id(slot), exit=Exit("killed by SIGKILL", "")) for slot in "abc"]
+    story.at(1000.1, *kills)
+    refusal = story.refusal()
+    assert f"{ERRORS[refusal.reason]} {refusal.detail}" == (
+        "Error 500: Poisoned. Too many workers died or hung with this request. "
+        "a, b and c died while they had the request (killed by SIGKILL)"
+    )
