@@ -26,7 +26,7 @@ def lookup(key):
 
 class Source:
     def lookup(self, key):
-        return {"cached": "from the source", "new": "from the source"}.get(key)
+        return {"cached": "from the source", "new": "from the source", "bare": b""}.get(key)
 
 
 class Archive:

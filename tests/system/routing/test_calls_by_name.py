@@ -54,7 +54,8 @@ def test_a_later_pool_of_the_name_is_asked_for_more(workers):
     with Cluster(pools, workers=workers, timeout=PATIENCE_S) as cluster:
         lookup = cluster.function("lookup", chunksize=2)
         assert [*map(lookup, ["cached", "new"])] == ["from the cache", "from the source"]
-        assert [*map(lookup, ["blank", "unknown"])] == ["", None]
+        assert [*map(lookup, ["blank", "bare", "unknown"])] == ["", b"", None]
+        assert [*lookup.map(["unknown", "bare", "bare"])] == [None, b"", b""]
         assert [*lookup.map(["new", "unknown"])] == ["from the source", None]
         assert [*lookup.map(["blank", "unknown"])] == ["", None]
         with pytest.raises(Unavailable, match="chunksize"):

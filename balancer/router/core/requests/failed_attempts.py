@@ -159,13 +159,15 @@ def record_returned_none(
 def answer_from_empty(values: Sequence[bytes]) -> WorkerReply | None:
     """Return the answer to a request whose pools have done its work with these empty results.
 
-    That is the first result, or else a chunk of a ``map`` of which only some results are empty. If
-    several such chunks differ, each may lack results that another has, so return None.
+    That is a chunk of a ``map`` of which only some results are empty, or else the first result that
+    is not None. If several such chunks differ, each may lack results that another has, so return
+    None.
     """
     chunks = {value for value in values if len(value) > _EMPTY_BYTES_MAX}
     if len(chunks) > 1:
         return None
-    return WorkerReply(Outcome.ANSWER, 200, next(iter(chunks), values[0] or _NIL))
+    results = (value for value in chunks or values if value not in (b"", _NIL))
+    return WorkerReply(Outcome.ANSWER, 200, next(results, _NIL))
 
 
 def record_late_decline(request: Request, slot: str) -> None:

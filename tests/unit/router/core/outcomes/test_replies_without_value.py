@@ -179,7 +179,10 @@ def after_empty_results(*values: bytes) -> Story:
     [
         ([TEXT], TEXT),
         ([TEXT, NIL], TEXT),
-        ([NIL, TEXT], b"\xc0"),
+        ([NIL, TEXT], TEXT),
+        ([b"\xc0", TEXT, b"\xc4\0"], TEXT),
+        ([NIL, b"\xc0"], b"\xc0"),
+        ([TEXT, CHUNK], CHUNK),
         ([CHUNK, NIL], CHUNK),
         ([NIL, CHUNK, CHUNK], CHUNK),
     ],
