@@ -45,6 +45,6 @@ def test_a_task_that_asks_for_later_attempts_still_runs_once(tmp_path: Path) -> 
         path.touch()
         with pytest.raises(Unavailable) as caught:
             waiting.result(PATIENCE_S)
-        assert "died" in {attempt.why for attempt in caught.value.tries}
+        assert caught.value.tries[-1].why == "died"
         assert path.read_text() == "run\n"
         assert cluster.call.charge(str(path)) == 0

@@ -28,6 +28,7 @@ from balancer.router.core.requests.wait_log import WaitCause
 from balancer.router.core.scheduling.item_clock import charge_attempt, count_lost_host
 from balancer.router.core.scheduling.scheduler import Scheduler
 from balancer.router.core.scheduling.suspects import Suspects
+from balancer.router.core.scheduling.task_retries import skip_pools_without_retries
 from balancer.router.core.scheduling.worker_choice import all_stay_dead, no_worker_left
 
 
@@ -140,16 +141,20 @@ class Failover:
         self, request: Request, failure: AttemptFailure, now: float, is_silent: bool
     ) -> Reason | None:
         """Return the reason to refuse the request, or None if it may have another attempt."""
-        if no_worker_left(request):
+        was_last_worker = no_worker_left(request)
+        has_skipped_pools = skip_pools_without_retries(request)
+        if was_last_worker:
             return Reason.EXHAUSTED
         if self._is_poison(request):
             return Reason.POISONED
+        if has_skipped_pools and no_worker_left(request):
+            return Reason.EXHAUSTED
         if not is_silent and not self._spend_retry_budget(request, failure, now):
             return Reason.RETRY_BUDGET
         return None
 
     def _is_poison(self, request: Request) -> bool:
-        """Return True if the request has killed or hung as many workers as one request may."""
+        """Return True if the request has as many strikes as one request may have."""
         return request.suspicion.strikes >= self._core.limits.strikes
 
     def _spend_retry_budget(self, request: Request, failure: AttemptFailure, now: float) -> bool:

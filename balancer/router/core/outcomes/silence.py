@@ -11,11 +11,11 @@ given up early enough for the request to meet its deadline there.
 from collections.abc import Container, Mapping
 
 from balancer.protocol.vocabulary import WorkerId
-from balancer.router.core.outcomes.unwinding import has_used_retries
 from balancer.router.core.pools.pool import Worker
 from balancer.router.core.pools.worker_states import State
 from balancer.router.core.requests.request_lifecycle import Request
 from balancer.router.core.requests.requests import Requests
+from balancer.router.core.scheduling.task_retries import has_used_retries
 
 Silent = Mapping[WorkerId, float]
 """The other worker processes that do not count as targets for a failover, because they are silent
@@ -48,10 +48,11 @@ def _limit_s(worker: Worker, requests: Requests, silent: Silent) -> float:
 def _can_fail_over(request: Request, worker: Worker, silent: Silent) -> bool:
     """Return True if another worker could take the request after the loss of this silent one."""
     arrival, placement = request.arrival, request.placement
-    if arrival.once or arrival.exclusive or has_used_retries(request, worker.process):
+    if arrival.once or arrival.exclusive:
         return False
     avoided = {worker.slot, *placement.excluded}
-    others = (one for pool in placement.pools_left() for one in pool.workers.values())
+    pools = (pool for pool in placement.pools_left() if not has_used_retries(request, pool))
+    others = (one for pool in pools for one in pool.workers.values())
     away = {one for one, after in silent.items() if request.deadline > after}
     return any(one.slot not in avoided and _may_serve(one, away) for one in others)
 

@@ -10,23 +10,9 @@ from before a restart of the balancer.
 
 from balancer.router.core.pools.pool import Worker
 from balancer.router.core.requests.request_lifecycle import Request
-from balancer.router.core.scheduling.attempts import count_declined
 
 
 def is_last_run(request: Request, worker: Worker) -> bool:
     """Return True if an open request, whose attempt in this worker has just failed, has no other
     attempt and will get none. An earlier run that could not be ended does not count."""
-    if request.runs.has_running_attempt:
-        return False
-    return request.runs.refusal is not None or has_used_retries(request, worker)
-
-
-def has_used_retries(request: Request, worker: Worker) -> bool:
-    """Return True if the request has used up its ``@task(retries=…)``, so that every further worker
-    would refuse to run it. This is certain only if no other pool serves the request, because
-    another pool's handler may have another limit."""
-    limits = worker.task_retries or {}
-    retries = limits.get((request.arrival.route or "").rpartition("/")[2], limits.get(""))
-    if retries is None or request.placement.pools != (worker.pool,):
-        return False
-    return request.runs.attempts - count_declined(request, worker.pool) > retries
+    return not request.runs.has_running_attempt and request.runs.refusal is not None

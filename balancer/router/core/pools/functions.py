@@ -1,5 +1,6 @@
 """What a pool's workers have told about their functions when they became ready."""
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 
@@ -13,6 +14,8 @@ class Functions(NamedTuple):
     for a worker of the user's own."""
     reads_routes: bool = False
     """True if the worker gets each request's route, and only the worker knows which it serves."""
+    retries: Mapping[str, int] | None = None
+    """The ``@task(retries=…)`` of the functions, by method name."""
 
     def include(self, name: str, module: str) -> bool:
         """Return True if the function of this name and module is one of these. One file can have

@@ -199,7 +199,8 @@ def learn_functions(pool: Pool, ready: WorkerReady) -> bool:
     name = pool.handler_names[ready.worker.slot] = name_in(ready.handler)
     gets_header = bool(pool.settings.header or name)  # only a worker that was pinged has a name
     names = ready.routes or ((name,) if name else ())
-    functions = Functions(names, ready.modules, reads_routes=gets_header and not ready.modules)
+    reads_routes = gets_header and not ready.modules
+    functions = Functions(names, ready.modules, reads_routes, ready.task_retries)
     may_differ = not pool.settings.handler_name and len({*pool.handler_names.values()}) > 1
     if may_differ and any(
         worker.state is not State.DOWN and pool.handler_names.get(slot, name) != name

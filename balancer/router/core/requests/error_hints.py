@@ -4,7 +4,7 @@ A hint is a list of *causes*, and each cause is taken from the request's records
 
 - Each error names the workers that have timed out or died, and the latest invalid reply.
 - A 503 that is sent because no worker is left to try also names the pools that had no worker up,
-  and a handler that has returned None.
+  a handler that has returned None, and a task's ``retries`` that are used up.
 - A 504 also names the workers that still ran the request, and what it has waited for.
 
 A cause comes with advice only if following that advice can get the request answered.
@@ -162,7 +162,10 @@ def _pool_of(slot: str, core: CoreState) -> Pool | None:
 def _no_worker_left(request: Request, core: CoreState) -> list[Cause]:
     tried = request.history.tried
     if not request.placement.is_final:
-        return [*_faults(request, tried, core), *_unasked_pools(request), *_none_results(request)]
+        causes = [*_faults(request, tried, core), *_unasked_pools(request), *_none_results(request)]
+        if (retries := request.history.used_retries) is not None:
+            causes.append(Cause(f"@task(retries={retries}) allows no further run"))
+        return causes
     if request.arrival.once:
         return [Cause(SENT_ONCE), *_faults(request, tried, core), *_none_results(request)]
     cut_off = (

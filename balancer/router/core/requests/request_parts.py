@@ -185,6 +185,9 @@ class History:
     """The attempts that have exceeded their function's ``@task(try_timeout=…)``. The worker is
     killed at that limit, so the request is then retried as after a death, and not as after a
     timeout."""
+    used_retries: int | None = None
+    """The ``@task(retries=…)`` that the request has used up, or None. It is kept for the error
+    text."""
     over_memory: str = ""
     """The slot whose worker was most recently killed for exceeding its memory limit while it had
     the request, or an empty string. It is kept for the error text."""

@@ -16,6 +16,7 @@ from balancer.router.core.requests.containment import avoids
 from balancer.router.core.requests.request_lifecycle import Request
 from balancer.router.core.requests.requests import Requests
 from balancer.router.core.scheduling.attempts import Attempts
+from balancer.router.core.scheduling.task_retries import has_used_retries
 from balancer.router.core.scheduling.worker_choice import other_hosts_first
 from balancer.router.core.timer_events import HedgeDue
 
@@ -73,6 +74,8 @@ class Hedging:
             return None
         request = self._requests.find(assignment.requests[0])
         if request is None or request.runs.worker != worker.id or not _may_be_hedged(request):
+            return None
+        if has_used_retries(request, worker.pool):
             return None
         return request if worker.pool.name not in request.placement.excluded_pools else None
 

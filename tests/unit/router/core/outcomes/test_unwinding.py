@@ -5,7 +5,9 @@ import pytest
 from balancer.protocol.vocabulary import Batching, RequestId
 from balancer.router.core.actions import Kill
 from balancer.router.core.events import RequestCancelled, WorkerReady
+from balancer.router.core.pools.functions import Functions
 from tests.support.core.story import (
+    POOL,
     Story,
     answer,
     connects,
@@ -64,12 +66,13 @@ def test_only_the_last_attempt_unwinds(wishes, limits, expected):
     ],
 )
 def test_at_the_limit_of_a_task_only_the_last_run_unwinds(once, strikes, retries, expected):
-    story = Story("-a", "-b", strikes=strikes, replaces_killed=True)
-    for slot in "ab":
-        ready = WorkerReady(worker_id(slot), task_timeouts_s={"": 1.0}, task_retries=retries)
-        story.at(1000.0, connects(slot), ready)
-    story.at(1000.0, request(1, once=once))
-    assert unwinds(story, 1002.5) == expected
+    def comes_up(name):
+        ready = WorkerReady(worker_id(name), task_timeouts_s={"": 1.0}, task_retries=retries)
+        return connects(name), ready
+
+    story = Story("-a", "-b", strikes=strikes)
+    story.at(1000.0, *comes_up("a"), *comes_up("b"), request(1, once=once))
+    assert unwinds(story, 1001.2, *comes_up("a#2")) + unwinds(story, 1002.5) == expected
 
 
 def test_a_cancelled_run_unwinds():
@@ -110,8 +113,7 @@ def test_a_hedged_run_does_not_unwind_once_the_other_has_answered(reply):
 @pytest.mark.parametrize("retries", [None, {"": 1}])
 def test_a_hedged_run_does_not_unwind_while_the_other_goes_on(retries):
     story = hedged_story()
-    for slot in "ab":
-        story.core.pools.find(worker_id(slot)).task_retries = retries
+    story.core.pools.named(POOL).functions = Functions(retries=retries)
     assert unwinds(story, 1020.0) == [False, True]
 
 
