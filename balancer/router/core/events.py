@@ -271,8 +271,7 @@ class WorkerReady(Event):
     lanes: int = 1
     """How many requests the worker takes at once."""
     task_retries: Mapping[str, int] | None = None
-    """The ``@task(retries=…)`` of the worker's functions, by method name. The workers enforce this
-    limit themselves. The core needs it only to tell whether a run is a request's last."""
+    """The ``@task(retries=…)`` of the worker's functions, by method name."""
     handler: str = ""
     """The worker's handler as ``module:attribute``, if it has named it."""
     routes: tuple[str, ...] = ()

@@ -226,7 +226,7 @@ class LaneLink(Link):
             return None
         self._is_ready = True
         self._pong_reader = None
-        return replace(ready, lanes=lanes, batching=Batching.NONE, task_retries=None)
+        return replace(ready, lanes=lanes, batching=Batching.NONE)
 
     def _on_notice(self, frames: list[Part]) -> ev.Event | None:
         # The answer to ``ask_idle`` has one frame, whereas the worker's notices have two.

@@ -74,11 +74,11 @@ class LaneServer:
         setup: LaneSetup,
         start: Callable[[Lane], None],
         timeouts_s: dict[str, float],
-        **functions: str,
+        **functions: str | dict[str, int],
     ) -> None:
         """Prepare to serve. ``start`` is called with each new lane, and begins its work.
         ``timeouts_s`` holds the ``@task(try_timeout=…)`` of each method, which the reply to a ping
-        tells the balancer. ``functions`` are that reply's fields ``routes`` and ``modules``."""
+        tells the balancer. ``functions`` are that reply's fields about the functions."""
         self._setup = setup
         self._start = start
         pong = lane_messages.encode_pong(setup.concurrency)

@@ -8,11 +8,10 @@ Two kinds of process never unwind: a process with lanes, and a process that stil
 from before a restart of the balancer.
 """
 
-from balancer.router.core.pools.pool import Worker
 from balancer.router.core.requests.request_lifecycle import Request
 
 
-def is_last_run(request: Request, worker: Worker) -> bool:
-    """Return True if an open request, whose attempt in this worker has just failed, has no other
-    attempt and will get none. An earlier run that could not be ended does not count."""
+def is_last_run(request: Request) -> bool:
+    """Return True if an open request, whose attempt has just failed, has no other attempt and will
+    get none. An earlier run that could not be ended does not count."""
     return not request.runs.has_running_attempt and request.runs.refusal is not None

@@ -88,7 +88,6 @@ class Workers:
         worker.idle_since = now
         worker.batching = event.batching
         worker.task_timeouts_s = event.task_timeouts_s
-        worker.task_retries = event.task_retries
         if event.lanes > 1:
             worker.lanes = Lanes(event.lanes)
         older = self._core.pools.take_over_slot(worker)
@@ -236,7 +235,7 @@ class Workers:
         may_unwind = (
             assignment is not None
             and (is_unneeded or not assignment.is_abandoned)
-            and all(is_last_run(one, worker) for one in self._requests.open_of(assignment))
+            and all(map(is_last_run, self._requests.open_of(assignment)))
         )
         kill = Kill(worker.id, requests, is_unneeded, exceeded_s, is_blocked, may_unwind, fix)
         self._core.actions.insert(position, kill)

@@ -60,8 +60,6 @@ class Worker:
         self.batching = Batching.NONE
         self.task_timeouts_s: Mapping[str, float] | None = None
         """The ``@task(try_timeout=…)`` of the worker's functions, by method name."""
-        self.task_retries: Mapping[str, int] | None = None
-        """The ``@task(retries=…)`` of the worker's functions, by method name."""
         self.route: str | None = None
         """The route of this worker's latest request. It is kept so that the later chunks of a
         stream get the ``@task(try_timeout=…)`` of the function that began the stream."""
