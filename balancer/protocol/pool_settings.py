@@ -73,6 +73,8 @@ class PoolSettings:
     that name no route."""
     handler_name: str | None = None
     """The name of the pool's handler, by which a request can select a pool without ``routes``."""
+    function_names: tuple[str, ...] = ()
+    """The names that select the pool only because its newest worker has such functions."""
     header: bool = True
     """True if even workers of the user's own get each request's header, with its route."""
     weight: int | None = None

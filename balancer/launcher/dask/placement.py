@@ -420,7 +420,10 @@ class PoolPlacement:
             self._proven = worker.version
         routes = report.get("routes", "").split()
         descriptions = report.get("descriptions", "")
-        self._launcher.send("routes", pool=self.name, routes=routes, descriptions=descriptions)
+        handler = worker.version.config.pool_named(self.name).handler
+        self._launcher.send(
+            "routes", pool=self.name, handler=handler, routes=routes, descriptions=descriptions
+        )
         text = f"ready after {took_ms:.0f} ms (pid {report['pid']}) at {worker.address}"
         if worker.number in self._on_demand:
             self._launcher.publish(text, worker.name, event=LogEvent.READY, worker=worker.name)

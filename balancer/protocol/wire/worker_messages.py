@@ -416,10 +416,13 @@ def encode_idle_answer(background_work: str) -> list[bytes]:
 
 def add_to_pong(pong: bytes, **fields: Mapping[str, float] | str | int) -> bytes:
     """Add fields to a worker's reply to a ping, and return the new reply. A field is left out if
-    its value is empty, or if it would make the reply larger than HEADER_BYTES_MAX."""
+    its value is empty. If it would make the reply larger than HEADER_BYTES_MAX, the fields after
+    it are left out, too."""
     for key, value in fields.items():
         packed: bytes = msgpack.packb({**msgpack.unpackb(pong), key: value})
-        if value and len(packed) <= HEADER_BYTES_MAX:
+        if value:
+            if len(packed) > HEADER_BYTES_MAX:
+                break
             pong = packed
     return pong
 

@@ -160,8 +160,8 @@ class Pool:
         self.settings = PoolSettings()
         self.functions: Functions | None = None
         """The functions of the pool's newest worker, or None until its first worker is ready."""
-        self.handler_names: dict[str, str] = {}
-        """The name of the handler that the latest ready worker of each slot has told."""
+        self.functions_by_slot: dict[str, Functions] = {}
+        """The functions of the latest ready worker of each slot."""
         self.limits = Limits()
         """The cluster's limits, in which the pool's own values replace the cluster's. Decisions
         about a worker, an attempt or a batch of this pool use these limits."""

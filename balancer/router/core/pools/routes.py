@@ -11,7 +11,6 @@ from balancer.router.core.events import WorkerReady
 from balancer.router.core.pools.functions import Functions
 from balancer.router.core.pools.pool import Pool
 from balancer.router.core.pools.session_affinity import Affinity, pool_of_key
-from balancer.router.core.pools.worker_states import State
 
 ROUTES_KEPT_MAX = 1024
 """How many routes the cache of matching pools may have. Clients can send any route, so the cache
@@ -67,7 +66,19 @@ class Routes:
         has_weights = any(pool.settings.weight is not None for pool in pools)
         self.are_all_equal = not (self.patterns or has_weights or behind_app)
         """True if every request without a route goes to all pools in their configured order."""
+        self.lacking: dict[str | None, list[tuple[Pool, str]]] = {}
+        """For the name of a pool's function: the slots whose workers have other code, without that
+        function. It is empty unless the workers of a pool differ, as during a reload."""
+        for pool in pools:
+            for slot in pool.workers:
+                for name in _lacking_names(pool, slot):
+                    self.lacking.setdefault(name, []).append((pool, slot))
         self._found.clear()
+
+    def unfit_slots(self, route: str | None) -> list[str]:
+        """Return the slots whose workers must not get this route, because they lack its function.
+        A slot that has become a spare is left out, because its next worker will have new code."""
+        return [slot for pool, slot in self.lacking.get(route, ()) if slot in pool.workers]
 
     def assign(
         self, route: str | None, affinity: Affinity | None = None, module: str | None = None
@@ -194,23 +205,26 @@ class Routes:
 
 
 def learn_functions(pool: Pool, ready: WorkerReady) -> bool:
-    """Record the functions of a worker that has become ready. Return True if the pool's functions
-    have changed, so that routes may now select other pools."""
-    name = pool.handler_names[ready.worker.slot] = name_in(ready.handler)
+    """Record the functions of a worker that has become ready. Return True if routes may now select
+    other pools or workers."""
+    slot, name = ready.worker.slot, name_in(ready.handler)
     gets_header = bool(pool.settings.header or name)  # only a worker that was pinged has a name
     names = ready.routes or ((name,) if name else ())
     reads_routes = gets_header and not ready.modules
     functions = Functions(names, ready.modules, reads_routes, ready.task_retries)
-    may_differ = not pool.settings.handler_name and len({*pool.handler_names.values()}) > 1
-    if may_differ and any(
-        worker.state is not State.DOWN and pool.handler_names.get(slot, name) != name
-        for slot, worker in pool.workers.items()
-    ):
-        # The endpoints run different handlers, and any of them could get a call by name.
-        functions = functions._replace(names=())
-    has_changed = functions != pool.functions
-    pool.functions = functions
-    return has_changed
+    has_changed = functions != pool.functions or bool(_lacking_names(pool, slot))
+    pool.functions = pool.functions_by_slot[slot] = functions
+    return has_changed or bool(_lacking_names(pool, slot))
+
+
+def _lacking_names(pool: Pool, slot: str) -> set[str]:
+    """Return the names of the pool's functions that this slot's worker is known to lack. The pool's
+    own name stands for any version of its code."""
+    functions = pool.functions_by_slot.get(slot)
+    if functions is None or not functions.modules:
+        return set()
+    names = pool.settings.function_names if pool.settings.routes else _function_names(pool)
+    return {*names} - {*functions.names, pool.name}
 
 
 def _function_names(pool: Pool) -> tuple[str, ...]:

@@ -128,7 +128,7 @@ def record_not_begun(request: Request, worker_id: WorkerId) -> None:
     """Record that a process has turned the request away without running it, because the
     process is closing or has read the request too late. The request therefore cannot have blocked
     the process's event loop, and may go to the same slot again."""
-    request.placement.excluded -= {worker_id.slot}
+    request.placement.excluded -= {worker_id.slot} - request.placement.unfit
     request.suspicion = replace(request.suspicion, may_have_blocked=False)
 
 

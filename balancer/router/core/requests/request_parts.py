@@ -34,7 +34,9 @@ class Placement:
         failed attempt, so that no other request can be the cause if it fails again."""
         self.excluded = _NONE
         """The slots that the request avoids, because their workers would only fail or decline it
-        again."""
+        again, or are ``unfit``."""
+        self.unfit = _NONE
+        """The slots whose present workers lack the function that the request names."""
         self.excluded_pools = _NONE
         """The names of the pools that the request skips altogether."""
         self.lost_hosts = _NONE
@@ -45,6 +47,12 @@ class Placement:
         self.is_final = False
         """True if no other worker may get the request: it is marked ``once`` and may have run, or
         it is exclusive and may still run."""
+
+    def set_unfit(self, slots: list[str]) -> None:
+        """Avoid these slots in place of those that were unfit before."""
+        if slots or self.unfit:
+            before, self.unfit = self.unfit, frozenset(slots)
+            self.excluded = (self.excluded - before) | self.unfit
 
     def pools_left(self) -> list[Pool]:
         return [pool for pool in self.pools if pool.name not in self.excluded_pools]

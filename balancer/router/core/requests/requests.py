@@ -78,6 +78,7 @@ class Requests:
             placement.pools = self.routes.reassign(
                 route, placement.affinity, placement.pools, module
             )
+            placement.set_unfit(self.routes.unfit_slots(route))
 
     def find(self, request: RequestId) -> Request | None:
         """Return the request if it is still open, else None."""
@@ -123,6 +124,8 @@ class Requests:
         is_for_all = event.route is None and routes.are_all_equal
         pools = routes.pools if is_for_all else routes.assign(event.route, affinity, event.module)
         request = self._add(event, now, pools, affinity)
+        if routes.lacking:
+            request.placement.set_unfit(routes.unfit_slots(event.route))
         if event.stream is not None:
             request.stream = event.stream
             request.placement.must_run_alone = True

@@ -37,7 +37,7 @@ def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: flo
     come back, for its first attempt, and for the usual worker of its session key. A timer that is
     set already is not restarted."""
     request.record_wait(cause_of_wait(request, awaited), now)
-    if request.runs.attempts:
+    if request.runs.attempts or request.placement.unfit:
         avoided = len(request.placement.excluded)
         if request.suspicion.is_restricted and len(request.placement.pools) > 1:
             avoided = len(core.pools)  # any change can make another pool the better one

@@ -168,6 +168,8 @@ def _choose_among_unavailable(request: Request) -> Choice:
             return last_resort
         down = _untried(pool.unavailable[State.DOWN].values(), excluded)
         is_down = is_down or _has_untried(pool, (State.DOWN,), excluded)
+        # The pool has the function, so a worker with it is about to take an unfit one's place.
+        is_down = is_down or not placement.unfit.isdisjoint(pool.workers)
         is_starting = is_starting or (pool.own > 0 and any(worker.is_ours for worker in down))
         is_alive = is_alive or _has_untried(pool, _ALIVE, excluded)
     if is_down or is_alive:

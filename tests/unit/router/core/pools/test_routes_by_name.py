@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from balancer.protocol.default_limits import Limits
-from balancer.protocol.pool_settings import PoolSettings
-from balancer.router.core.events import Reconfigured, RequestsArrived
+from balancer.protocol.pool_settings import PoolSettings, WorkerRange
+from balancer.router.core.events import Reconfigured, RequestsArrived, SlotSpare
 from balancer.router.core.pools.all_pools import Pools
 from balancer.router.core.pools.functions import Functions
 from balancer.router.core.pools.routes import Routes
@@ -174,12 +174,71 @@ def test_the_refusal_of_a_namesake_names_the_fix():
     )
 
 
-def test_endpoints_with_different_handlers_have_no_function_name():
+def test_an_endpoint_with_another_handler_gets_no_call_of_the_newest_ones_function():
     story = remote("-a -b")
     story.at(1000.0, *comes_up_with("a", "m:square"), *comes_up_with("b", "m:cube"))
-    assert story.at(1000.1, request(1, route="cube")) == ["1 <- 404 no_route"]
-    story.at(1000.2, dies("a"), *comes_up_with("a#2", "m:cube"))
-    assert story.at(1000.3, request(2, route="cube")) == ["2 -> b (attempt 1)"]
+    assert story.at(1000.1, request(1, route="cube"), request(2, route="cube")) == [
+        "1 -> b (attempt 1)"
+    ]
+    assert story.at(1000.2, dies("a"), *comes_up_with("a#2", "m:cube")) == ["2 -> a#2 (attempt 1)"]
+
+
+def told_of(name, *, as_route=False, **others):
+    """Return the configuration that the launcher sends when a worker has loaded this function."""
+    routes = (name, "math", "") if as_route else ()
+    settings = PoolSettings(handler_name=name, function_names=(name,), routes=routes, **others)
+    return Reconfigured(Limits(), ("math",), {"math": settings})
+
+
+def replaces(worker, handler):
+    return connects(worker, beside_older=True), comes_up_with(worker, handler)[1]
+
+
+def about_to_cube(*, as_route=False):
+    story = Story(pools={"math": "-a -b -c"})
+    story.at(1000.0, told_of("square", as_route=as_route))
+    for slot in "abc":
+        story.at(1000.0, *comes_up_with(slot, "m:square"))
+    story.at(1000.0, told_of("cube", as_route=as_route))
+    return story
+
+
+@pytest.mark.parametrize("as_route", [False, True])
+def test_during_a_reload_the_new_name_waits_for_the_new_workers(as_route):
+    story = about_to_cube(as_route=as_route)
+    assert story.at(1000.1, request(1, route="cube"), request(2, route="cube")) == []
+    assert "1 -> a#2 (attempt 1)" in story.at(1000.2, *replaces("a#2", "m:cube"))
+    assert story.at(1000.3, request(3, route="square")) == ["3 <- 404 no_route"]
+    assert "2 -> b#2 (attempt 1)" in story.at(1000.4, *replaces("b#2", "m:cube"))
+    assert story.at(1000.5, request(4, route="math")) == ["4 -> c (attempt 1)"]
+
+
+def test_a_call_of_the_new_name_does_not_fail_over_to_an_old_worker():
+    story = about_to_cube()
+    story.at(1000.1, *replaces("a#2", "m:cube"), request(1, route="cube"))
+    assert story.at(1000.2, dies("a#2")) == []
+    assert story.at(1000.3, *comes_up_with("a#3", "m:cube")) == ["1 -> a#3 (attempt 2)"]
+
+
+def test_calls_of_the_new_name_that_arrive_together_find_the_new_worker():
+    story = about_to_cube()
+    story.at(1000.1, *replaces("a#2", "m:cube"))
+    arrivals = RequestsArrived(tuple(request(number, route="cube") for number in range(1, 6)))
+    assert story.at(1000.2, arrivals) == ["1 -> a#2 (attempt 1)"]
+
+
+def test_the_slot_of_a_stopped_old_worker_is_started_for_the_new_name():
+    story = about_to_cube()
+    story.at(1000.1, told_of("cube", range=WorkerRange(0)), *replaces("a#2", "m:cube"))
+    story.at(1000.2, SlotSpare("b", "math", is_free=True), request(1, route="cube"))
+    assert "start b" in story.at(1000.2, request(2, route="cube")) + story.at(1005.0)
+
+
+def test_after_a_reload_back_the_old_name_avoids_the_worker_that_was_replaced():
+    story = about_to_cube()
+    story.at(1000.1, *replaces("a#2", "m:cube"), told_of("square"))
+    said = story.at(1000.2, *(request(number, route="square") for number in (1, 2, 3)))
+    assert said == ["1 -> b (attempt 1)", "2 -> c (attempt 1)"]
 
 
 @pytest.mark.parametrize(
