@@ -91,4 +91,6 @@ class Arrivals:
 
 def _destination(request: Request) -> tuple[object, ...]:
     """Return what new requests must have in common to be scheduled as a group."""
-    return request.placement.pools, request.placement.affinity
+    placement = request.placement
+    # A group goes to any worker of its pool, so a request that avoids some stays by itself.
+    return (request.id,) if placement.unfit else (placement.pools, placement.affinity)

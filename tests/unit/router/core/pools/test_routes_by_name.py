@@ -187,7 +187,7 @@ def told_of(name, *, as_route=False, **others):
     """Return the configuration that the launcher sends when a worker has loaded this function."""
     routes = (name, "math", "") if as_route else ()
     settings = PoolSettings(handler_name=name, function_names=(name,), routes=routes, **others)
-    return Reconfigured(Limits(), ("math",), {"math": settings})
+    return Reconfigured(Limits(batch_max=8), ("math",), {"math": settings})
 
 
 def replaces(worker, handler):
