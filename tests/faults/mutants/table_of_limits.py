@@ -149,15 +149,15 @@ LIMITS: dict[str, Slips] = {
             "True",
         ),
         "a run unwinds although its request goes on": (
-            "and all(is_last_run(one, worker) for one in self._requests.open_of(assignment))",
+            "and all(map(is_last_run, self._requests.open_of(assignment)))",
             "",
         ),
     },
     "outcomes/unwinding.py": {
-        "a last attempt does not unwind": ("request.runs.refusal is not None or ", ""),
+        "a last attempt does not unwind": ("request.runs.refusal is not None", "False"),
         "a hedged run unwinds while the other goes on": (
-            "has_running_attempt:\n        return False",
-            "has_running_attempt:\n        return True",
+            "not request.runs.has_running_attempt and",
+            "request.runs.has_running_attempt or",
         ),
     },
 }
