@@ -45,7 +45,7 @@ lazy from balancer.worker.task import task
 
 # Increase the version for each release: pip does not replace a package by one with the same
 # version.
-__version__ = "0.71.0"
+__version__ = "0.72.0"
 
 __all__ = [
     "AsyncClient",
