@@ -20,6 +20,8 @@ from typing import NamedTuple
 from balancer.protocol.wire.client_frames import CALL_ID_BYTES
 
 _SUFFIX = ".runs"
+_FIRST_BYTES = 2048
+"""``_grow`` doubles this to one page, which has room for 160 entries."""
 _HEAD = Struct("=?255p")
 _LIMIT = Struct("=d")
 _ENTRY = Struct(f"=d{CALL_ID_BYTES}s")
@@ -27,7 +29,7 @@ _HEAD_BYTES, _ENTRY_BYTES, _write_entry = _HEAD.size, _ENTRY.size, _ENTRY.pack_i
 
 
 class RunRecord:
-    """Writes the record of one link. The file is created at the first call with an id."""
+    """Writes the record of one link."""
 
     def __init__(self, directory: str, address: str, is_local: bool) -> None:
         """Prepare a record for the worker at this address. Without a directory, write nothing."""
@@ -35,6 +37,8 @@ class RunRecord:
         self._head = _HEAD.pack(is_local, os.fsencode(address))
         self._memory: mmap.mmap | bytearray = bytearray()
         self._batch_bytes = 0
+        # By the first call, clients may have taken all file descriptors.
+        self._grow(_FIRST_BYTES)
 
     def note(self, lane: int, call: bytes, remaining_s: float) -> None:
         """Record the call that a worker or one of its lanes is about to get."""
