@@ -35,6 +35,8 @@ class Proxy:
         self._is_thawed = asyncio.Event()
         self._is_thawed.set()
         self._connections: set[asyncio.Task[None]] = set()
+        self._unnoticed_s = 0.0
+        self._half_open: list[socket.socket] = []
 
     def __enter__(self) -> Proxy:
         self._listener = socket.create_server(("127.0.0.1", 0))
@@ -55,6 +57,8 @@ class Proxy:
         self._thread.join()
         self._loop.close()
         self._listener.close()
+        for server in self._half_open:
+            server.close()
 
     def freeze(self) -> None:
         """Hold back all bytes until ``thaw``. The connections stay open."""
@@ -67,9 +71,12 @@ class Proxy:
     def thaw(self) -> None:
         self._run(self._set_frozen(False))
 
-    def reset(self) -> None:
-        """End every open connection with a TCP reset. New connections are accepted."""
-        self._run(self._reset())
+    def reset(self, unnoticed_s: float = 0.0) -> None:
+        """End every open connection with a TCP reset. New connections are accepted.
+
+        The target gets its reset ``unnoticed_s`` after the client, and hears nothing until then.
+        """
+        self._run(self._reset(unnoticed_s))
 
     def _run(self, coroutine: Coroutine[Any, Any, None]) -> None:
         asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
@@ -78,7 +85,8 @@ class Proxy:
         self._is_thawed.clear() if is_frozen else self._is_thawed.set()
         self.is_holding_back = False
 
-    async def _reset(self) -> None:
+    async def _reset(self, unnoticed_s: float) -> None:
+        self._unnoticed_s = unnoticed_s
         for connection in self._connections:
             connection.cancel()
         await asyncio.gather(*self._connections, return_exceptions=True)
@@ -106,6 +114,11 @@ class Proxy:
                     directions.create_task(self._copy(server, client))
             except* OSError:
                 pass  # one end is gone, so the other is reset
+            except* asyncio.CancelledError:
+                if self._unnoticed_s:
+                    self._half_open.append(copy := server.dup())
+                    self._loop.call_later(self._unnoticed_s, copy.close)
+                raise
             else:
                 for end in (client, server):
                     end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 0, 0))

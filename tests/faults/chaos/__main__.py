@@ -23,9 +23,9 @@ attempt counts as lost only if it used its whole try_timeout, or after the first
 worker. The run sets revive_grace and retry_budget so high that neither may refuse a request. A
 forgotten request with once is not noticed here, but in the simulation.
 
-No two runs of one request may overlap. The report counts the exceptions by their kind: a client has
-sent the call again after a restart of the balancer or after a lost connection, or one of the runs
-is in a worker that was frozen or has no supervisor. The cluster does not hedge.
+No two runs of one request may overlap, even if its client has sent it again. To test that,
+connections are cut and the balancer is killed while calls run. The one exception, which the report
+counts, is a run in a worker without a supervisor. The cluster does not hedge.
 
 With --preload, the template is also killed and frozen, and the run looks for processes and
 descriptors that are left over. With --stop-first, which a quarter of the seeds draw, each slot has
@@ -35,6 +35,7 @@ are counted. --sabotage plants bugs that the checks must find.
 
 import argparse
 import asyncio
+import os
 import random
 import shutil
 import sys
@@ -43,6 +44,7 @@ from collections import Counter
 from pathlib import Path
 
 from tests.faults.chaos.configuration import WORKERS, Jobs
+from tests.faults.chaos.cuts import FAULTS_WITH_A_CALL
 from tests.faults.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
 from tests.faults.chaos.run import Verdict, run
 from tests.faults.chaos.sabotage import SABOTAGES, play_all
@@ -55,6 +57,7 @@ JOB_KINDS = ("plain", "async")
 
 def main() -> int:
     arguments = _arguments()
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # or each new process compiles its imports
     if arguments.sabotage:
         return play_all(arguments.sabotage)
     kinds = arguments.faults.split(",") if arguments.faults else None
@@ -160,6 +163,8 @@ def report(verdict: Verdict) -> int:
         _print_counts("workers", verdict.scaling)
     _print_counts("faults", verdict.injected)
     _print_counts("endings", endings)
+    _print_counts("cuts", verdict.cuts)
+    _print_counts("calls cut while they ran, and sent again", verdict.resent)
     _print_counts("excused overlaps", verdict.overlaps)
     _print_counts("violations", Counter(violation.check for violation in verdict.violations))
     for violation in verdict.violations[:VIOLATIONS_SHOWN]:
@@ -169,8 +174,10 @@ def report(verdict: Verdict) -> int:
         print(f"faults that could not be injected: {', '.join(missed)}")
     if is_rigid := 0 in verdict.scaling.values():
         print("the pool did not both grow and shrink during the faults")
+    if is_uncut := not verdict.resent and not FAULTS_WITH_A_CALL.isdisjoint(verdict.injected):
+        print("no call was cut while it ran, and then answered")
     print(f"{found} violation{'s' if found > 1 else ''}" if found else "no promise broken")
-    return 1 if found or missed or is_rigid else 0
+    return 1 if found or missed or is_rigid or is_uncut else 0
 
 
 def _print_counts(title: str, counts: Counter[str]) -> None:

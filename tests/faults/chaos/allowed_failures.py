@@ -43,7 +43,7 @@ EXPECTED: dict[str, set[str]] = {
 TAKE_WORKERS_AWAY = {"kill", "kill-forking", "stop", "crash", "hang", "kill-launcher", "drain"}
 CUT_ALL = {"kill-balancer", "stop-balancer", "kill-launcher", "drain"}
 """These may end the connection of any client. A frozen balancer misses its heartbeats."""
-CUT_PROXIED = {"reset", "blackhole"}
+CUT_PROXIED = {"reset", "cut", "cut-unnoticed", "blackhole"}
 
 
 class Faults:

@@ -145,12 +145,20 @@ def ask_in_threads(address: str, recorder: Recorder, dice: random.Random, stop: 
             thread.join()
 
 
-async def send(client: AsyncClient, recorder: Recorder, request: Request) -> Reply:
-    """Carry out one request, and write it down."""
+def send(
+    client: AsyncClient, recorder: Recorder, request: Request
+) -> tuple[str, asyncio.Task[Reply]]:
+    """Begin one request, and write it down. Return its operation, and the task with its reply."""
     op, payload = recorder.invoke(request)
-    reply = await client.send(payload, timeout=request.timeout_s, once=request.once)
-    recorder.complete(op, reply)
-    return reply
+
+    async def carry_out() -> Reply:
+        reply = await client.send(
+            payload, timeout=request.timeout_s, try_timeout=request.try_timeout_s, once=request.once
+        )
+        recorder.complete(op, reply)
+        return reply
+
+    return op, asyncio.create_task(carry_out())
 
 
 async def ask_in_tasks(address: str, recorder: Recorder, dice: random.Random, stop: Stop) -> None:
@@ -161,8 +169,8 @@ async def ask_in_tasks(address: str, recorder: Recorder, dice: random.Random, st
                 if stop.is_paused:
                     await asyncio.sleep(CHECK_INTERVAL_S)
                     continue
-                reply = await send(client, recorder, request_kinds.ordinary(dice))
-                await asyncio.sleep(think_s(dice, reply))
+                _, reply = send(client, recorder, request_kinds.ordinary(dice))
+                await asyncio.sleep(think_s(dice, await reply))
 
         await asyncio.gather(*(ask() for _ in range(TASKS)))
 

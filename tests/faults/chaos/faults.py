@@ -9,6 +9,13 @@ import time
 from collections.abc import Awaitable, Callable
 
 from tests.faults.chaos import request_kinds
+from tests.faults.chaos.cuts import (
+    BALANCER_KILLED,
+    BOTH_ENDS,
+    CLIENT_END,
+    LAUNCHER_KILLED,
+    record_cut,
+)
 from tests.faults.chaos.reloading import reload
 from tests.faults.chaos.request_kinds import Request
 from tests.faults.chaos.world import World, until
@@ -19,6 +26,8 @@ IDLE_CONNECTIONS = 60
 SPARE_DESCRIPTORS = 8
 FORK_S = 0.005
 TEMPLATE_LOAD_S = 1.2
+REPLACED_AFTER_S = 7.0
+"""The launcher replaces a template or a balancer that is frozen for so long."""
 
 Deed = Callable[[World, random.Random], Awaitable[bool]]
 """Returns when the fault is over; False if there was nothing to do it to."""
@@ -50,12 +59,14 @@ def _kill(pid: int) -> bool:
 
 
 async def kill_balancer(world: World, dice: random.Random) -> bool:
+    """Kill the balancer while a call runs."""
+    if world.cluster.balancer() is not None:
+        await world.begin(request_kinds.lasting(dice))
     balancer = world.cluster.balancer()
     if balancer is None:
         return False
-    with held(balancer) as target:
-        has_happened = target.send(signal.SIGKILL)
-    if has_happened:
+    if has_happened := _kill(balancer):
+        record_cut(world.journal, BALANCER_KILLED)
         await until(lambda: world.cluster.balancer() not in (None, balancer), PATIENCE_S)
     return has_happened
 
@@ -67,7 +78,12 @@ async def stop_worker(world: World, dice: random.Random) -> bool:
 
 async def stop_balancer(world: World, dice: random.Random) -> bool:
     balancer = world.cluster.balancer()
-    return balancer is not None and await _freeze(world, balancer, dice.uniform(0.1, 2.0))
+    return balancer is not None and await _freeze(world, balancer, _freeze_s(dice))
+
+
+def _freeze_s(dice: random.Random) -> float:
+    """Return the length of a freeze, which at times gets the process replaced."""
+    return REPLACED_AFTER_S if dice.random() < 0.25 else dice.uniform(0.1, 2.0)
 
 
 async def _freeze(world: World, pid: int, seconds: float) -> bool:
@@ -112,9 +128,8 @@ async def kill_template(world: World, dice: random.Random) -> bool:
 
 
 async def stop_template(world: World, dice: random.Random) -> bool:
-    """Freeze a template, at times for so long that the launcher replaces it."""
     templates = world.cluster.templates()
-    seconds = 7.0 if dice.random() < 0.25 else dice.uniform(0.1, 2.0)
+    seconds = _freeze_s(dice)
     return bool(templates) and await _freeze(world, dice.choice(templates), seconds)
 
 
@@ -154,9 +169,12 @@ async def kill_forking(world: World, dice: random.Random) -> bool:
 
 
 async def kill_launcher(world: World, dice: random.Random) -> bool:
+    """Kill the launcher while a call runs, and start the cluster again."""
     async with world.is_changing:
+        await world.begin(request_kinds.lasting(dice))
         balancer = world.cluster.balancer()
         world.cluster.launcher.kill()
+        record_cut(world.journal, LAUNCHER_KILLED)
         world.cluster.launcher.wait()
         world.cluster.start_again()
         # The old balancer outlives its launcher for a moment, and may still answer.
@@ -221,6 +239,22 @@ async def slice_up(world: World, dice: random.Random) -> bool:
 
 async def reset(world: World, dice: random.Random) -> bool:
     world.proxy.reset()
+    record_cut(world.journal, BOTH_ENDS)
+    return True
+
+
+async def cut(world: World, dice: random.Random) -> bool:
+    """Reset the proxy's connections while a call runs."""
+    await world.begin(request_kinds.lasting(dice), via_proxy=True)
+    return await reset(world, dice)
+
+
+async def cut_unnoticed(world: World, dice: random.Random) -> bool:
+    """Reset only the clients' ends while a call runs. So the balancer gets the call again while it
+    still holds the first connection."""
+    await world.begin(request_kinds.lasting(dice), via_proxy=True)
+    world.proxy.reset(unnoticed_s=dice.uniform(0.3, 3.0))
+    record_cut(world.journal, CLIENT_END)
     return True
 
 
@@ -229,7 +263,7 @@ async def swallow(world: World, dice: random.Random) -> bool:
     world.proxy.freeze()
     await asyncio.sleep(dice.uniform(0.1, 2.5))
     if dice.random() < 0.5:
-        world.proxy.reset()
+        await reset(world, dice)
     world.proxy.thaw()
     return True
 
@@ -246,7 +280,7 @@ async def kill_client(world: World, dice: random.Random) -> bool:
 
 def asking(request: Callable[[random.Random], Request]) -> Deed:
     async def ask(world: World, dice: random.Random) -> bool:
-        await world.ask(request(dice))
+        await world.ask(request(dice), via_proxy=dice.random() < 0.5)
         return True
 
     return ask
@@ -289,6 +323,8 @@ FAULTS: dict[str, Deed] = {
     "latency": delay,
     "slices": slice_up,
     "reset": reset,
+    "cut": cut,
+    "cut-unnoticed": cut_unnoticed,
     "blackhole": swallow,
     "kill-client": kill_client,
 }

@@ -17,16 +17,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.faults.chaos.allowed_failures import CUT_ALL, CUT_PROXIED, Faults
-from tests.support.history import History, Journal, Outcome, Run
+from tests.support.history import History, Journal, Run
 
 CHECK = "C16 no overlap"
-RESTART = "sent again after a restart of the balancer"
-RECONNECTION = "sent again after a lost connection"
 NO_SUPERVISOR = "a worker without a supervisor"
-EXCUSES = (RESTART, RECONNECTION, NO_SUPERVISOR)
+EXCUSES = (NO_SUPERVISOR,)
 
-_RESTARTS = {"kill-balancer", "kill-launcher", "drain"}
 _FLOCK = struct.Struct("hhqqi4x")
 """Linux's ``struct flock``: type, whence, start, length and pid."""
 
@@ -87,7 +83,7 @@ class Overlap(NamedTuple):
 
 def overlaps(history: History, sightings: Iterable[Sighting]) -> Iterator[Overlap]:
     """Yield each pair of runs of one request that were under way at the same time."""
-    faults, runs_of = Faults(history), history.runs_of()
+    runs_of = history.runs_of()
     seen_at = {(one.op, one.pid): one.at for one in sorted(sightings)}
     for op in history.operations:
         runs = sorted(runs_of.get(op, ()), key=lambda run: run.started_at)
@@ -98,25 +94,14 @@ def overlaps(history: History, sightings: Iterable[Sighting]) -> Iterator[Overla
                 # A process does not see its own locks. But it lives, so it would record an end.
                 is_beside = earlier.ended_at is None and later.worker == earlier.worker
                 if later.started_at < until or is_beside:
-                    yield Overlap(earlier, later, _excuse(history, faults, earlier, later))
+                    yield Overlap(earlier, later, _excuse(earlier, later))
 
 
 def _pid_of(run: Run) -> int:
     return int(run.worker.partition(".")[0])
 
 
-def _excuse(history: History, faults: Faults, earlier: Run, later: Run) -> str | None:
+def _excuse(earlier: Run, later: Run) -> str | None:
     """Return why the cluster could not prevent the overlap, or None if it could."""
-    operation = history.operations[earlier.op]
     # A slow worker that nobody can kill may also begin its run after the next worker has.
-    if earlier.is_by_hand or later.is_by_hand:
-        return NO_SUPERVISOR
-    if operation.once or operation.shell in ("req", "dealer"):
-        return None  # its client sends it only once
-    so_far = Outcome(operation.op, later.started_at, None)
-    kinds = {fault.kind for fault in faults.during(operation, so_far)}
-    if kinds & _RESTARTS:
-        return RESTART
-    if kinds & CUT_ALL or (operation.via_proxy and kinds & CUT_PROXIED):
-        return RECONNECTION
-    return None
+    return NO_SUPERVISOR if earlier.is_by_hand or later.is_by_hand else None

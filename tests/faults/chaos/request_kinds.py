@@ -14,6 +14,7 @@ from tests.faults.chaos.configuration import PATIENT_S
 SHORT_TIMEOUT_S = 10.0
 """For a request that harms workers, one with ``once``, and one that every worker declines."""
 WORK_MAX_S = 0.008
+LASTING_S = (1.0, 2.0)
 ALL_POOL = 1_000
 
 
@@ -27,6 +28,7 @@ class Request:
     once: bool = False
     hurried_s: float | None = None
     more: dict[str, Any] = field(default_factory=dict)
+    try_timeout_s: float | None = None
 
     @property
     def is_patient(self) -> bool:
@@ -93,6 +95,11 @@ def large(_: random.Random) -> Request:
 
 def slow(dice: random.Random) -> Request:
     return Request("slow", sleep_s=dice.uniform(0.2, 0.8))
+
+
+def lasting(dice: random.Random) -> Request:
+    """A good request whose run outlasts a reconnection, or the restart of the balancer."""
+    return Request("slow", sleep_s=dice.uniform(*LASTING_S), try_timeout_s=2 * max(LASTING_S))
 
 
 def raising(_: random.Random) -> Request:

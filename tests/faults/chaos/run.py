@@ -15,6 +15,7 @@ from balancer.protocol.control.runtime_directory import path_of
 from tests.faults.chaos import overlaps, request_kinds
 from tests.faults.chaos.checks import Violation, violations
 from tests.faults.chaos.configuration import BY_HAND, ONE_AT_A_TIME, WORKERS, Jobs
+from tests.faults.chaos.cuts import count_resent, load_cuts
 from tests.faults.chaos.faults import FAULTS, LANE_FAULTS, REQUEST_FAULTS, TEMPLATE_FAULTS, inject
 from tests.faults.chaos.pauses import CHECK_INTERVAL_S
 from tests.faults.chaos.request_kinds import Request
@@ -67,6 +68,9 @@ class Verdict:
     """How many workers of a range started and stopped during the faults."""
     overlaps: Counter[str] = field(default_factory=Counter)
     """How often two runs of one request overlapped, by the excuse for it."""
+    cuts: Counter[str] = field(default_factory=Counter)
+    resent: Counter[str] = field(default_factory=Counter)
+    """How many calls were cut while they ran, sent again, and answered."""
 
 
 async def run(
@@ -136,6 +140,9 @@ async def run(
     verdict.history.concurrency = jobs.concurrency
     found += violations(verdict.history)
     _judge_overlaps(world, verdict)
+    cuts = load_cuts(directory / "faults.jsonl")
+    verdict.cuts = Counter(cut.kind for cut in cuts)
+    verdict.resent = count_resent(verdict.history, cuts)
     return verdict
 
 
@@ -150,22 +157,23 @@ def _judge_overlaps(world: World, verdict: Verdict) -> None:
 
 @asynccontextmanager
 async def _filled_lanes(world: World, concurrency: int, seed: int) -> AsyncIterator[None]:
-    """Add a caller for each lane. They pause at random, so the lanes are full only at times."""
+    """Add a caller for each lane, every other one behind the proxy. They pause at random, so the
+    lanes are full only at times."""
     dice = random.Random(seed)
     is_over = asyncio.Event()
 
-    async def call() -> None:
+    async def call(via_proxy: bool) -> None:
         while not is_over.is_set():
             if world.pauses.is_on:
                 await asyncio.sleep(CHECK_INTERVAL_S)
                 continue
-            await world.ask(request_kinds.waiting(dice))
+            await world.ask(request_kinds.waiting(dice), via_proxy=via_proxy)
             await asyncio.sleep(dice.uniform(0.0, CALLER_PAUSE_MAX_S))
 
     lanes = WORKERS * concurrency if concurrency > 1 else 0
     async with asyncio.TaskGroup() as callers:
-        for _ in range(lanes):
-            callers.create_task(call())
+        for number in range(lanes):
+            callers.create_task(call(via_proxy=number % 2 == 1))
         yield
         is_over.set()
 

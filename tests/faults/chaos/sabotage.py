@@ -48,6 +48,7 @@ _JOBS = "tests/faults/chaos/jobs.py"
 _RELOADING = "tests/faults/chaos/reloading.py"
 _FAILOVER = "balancer/router/core/outcomes/failover.py"
 _FRONTEND = "balancer/router/clients/frontend.py"
+_RESENT = "balancer/router/core/scheduling/resent_calls.py"
 
 SABOTAGES: dict[str, Sabotage] = {
     "two-replies": Sabotage(
@@ -179,7 +180,7 @@ SABOTAGES: dict[str, Sabotage] = {
             Edit(
                 _FRONTEND,
                 "            header.once,\n",
-                "            header.once or len(envelope[0]) != 8,\n",
+                "            header.once or not call_id_in(envelope),\n",
             ),
         ),
     ),
@@ -282,6 +283,22 @@ SABOTAGES: dict[str, Sabotage] = {
                 "self._containment.end(may_unwind=may_unwind)",
                 "self._timer.set(0.5, lambda: self._containment.end(may_unwind=may_unwind))",
             ),
+        ),
+    ),
+    "resent-runs-again": Sabotage(
+        "C16", "cut", (Edit(_RESENT, "runs = self._runs_with_a_limit()", "runs = {}"),)
+    ),
+    "resent-runs-again-unnoticed": Sabotage(
+        "C16", "cut-unnoticed", (Edit(_RESENT, "runs = self._runs_with_a_limit()", "runs = {}"),)
+    ),
+    "inherited-runs-forgotten": Sabotage(
+        "C16",
+        "kill-balancer",
+        (
+            Edit(_RESENT, "self._inherited = event.calls", "pass"),
+            # The run must outlast the restart on a slow machine, too.
+            Edit("tests/faults/chaos/request_kinds.py", "(1.0, 2.0)", "(6.0, 6.0)"),
+            Edit("tests/faults/chaos/configuration.py", "TIMEOUT_S = 1.0", "TIMEOUT_S = 10.0"),
         ),
     ),
 }

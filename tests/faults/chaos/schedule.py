@@ -34,7 +34,9 @@ RATES_PER_S = {
     "deaf": 0.08,
     "latency": 0.15,
     "slices": 0.15,
-    "reset": 0.5,
+    "reset": 0.3,
+    "cut": 0.1,
+    "cut-unnoticed": 0.15,
     "blackhole": 0.12,
     "kill-client": 0.12,
 }

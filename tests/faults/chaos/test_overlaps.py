@@ -7,11 +7,10 @@ import sys
 
 import pytest
 
+from tests.faults.chaos.allowed_failures import CUT_ALL, CUT_PROXIED
 from tests.faults.chaos.history_builder import START, HistoryBuilder
 from tests.faults.chaos.overlaps import (
     NO_SUPERVISOR,
-    RECONNECTION,
-    RESTART,
     RequestLocks,
     Sighting,
     load_sightings,
@@ -62,26 +61,11 @@ def test_a_run_without_an_end_lasts_as_long_as_its_process(end, found) -> None:
     assert excuses(two_runs(end, worker="7.1")) == found
 
 
-@pytest.mark.parametrize(
-    ("fault", "at", "operation", "excuse"),
-    [
-        ("kill-balancer", 0.3, {}, RESTART),
-        ("kill-balancer", 0.55, {}, None),
-        ("kill-balancer", 0.3, {"shell": "dealer"}, None),
-        ("kill-balancer", 0.3, {"once": True}, None),
-        ("stop-balancer", 0.3, {}, RECONNECTION),
-        ("reset", 0.3, {"via_proxy": True}, RECONNECTION),
-        ("reset", 0.3, {}, None),
-        ("kill", 0.3, {}, None),
-        ("hang", 0.3, {}, None),
-    ],
-)
-def test_only_a_fault_that_makes_the_client_send_again_excuses(
-    fault, at, operation, excuse
-) -> None:
-    history = two_runs(**operation)
-    history.broke(fault, at, at + 0.1)
-    assert excuses(history) == [excuse]
+@pytest.mark.parametrize("fault", sorted(CUT_ALL | CUT_PROXIED))
+def test_a_fault_that_makes_the_client_send_again_is_no_excuse(fault) -> None:
+    history = two_runs(via_proxy=True)
+    history.broke(fault, 0.3, 0.4)
+    assert excuses(history) == [None]
 
 
 def test_a_frozen_worker_is_no_excuse() -> None:

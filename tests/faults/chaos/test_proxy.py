@@ -67,3 +67,13 @@ def test_a_reset_reaches_both_ends(link):
     for end in ends:
         with pytest.raises(ConnectionResetError):
             end.recv(1)
+
+
+def test_an_unnoticed_reset_reaches_the_server_late(link):
+    proxy, client, server = link
+    began_at = time.monotonic()
+    proxy.reset(unnoticed_s=0.3)
+    for end in (client, server):
+        with pytest.raises(ConnectionResetError):
+            end.recv(1)
+    assert time.monotonic() - began_at >= 0.3

@@ -55,6 +55,8 @@ BATCH_BUDGET_S = 0.2
 """Far above the default: these jobs take some milliseconds and are to be batched all the same."""
 SHELLS = [("sync", False), ("async", False), ("req", False), ("dealer", False)]
 PROXIED_SHELLS = [("sync", True), ("async", True), ("dealer", True)]
+OWN_CLIENTS = {False: "chaos", True: "chaos-proxied"}
+"""The names of the clients in this process, by whether they use the proxy."""
 
 
 class ChaosCluster(LaunchedCluster):
@@ -131,6 +133,7 @@ class World:
         self.is_breaking_template = asyncio.Lock()
         self.frozen: set[int] = set()
         self.clients: dict[tuple[str, bool], tuple[str, subprocess.Popen[bytes]]] = {}
+        self._begun: list[asyncio.Task[Reply]] = []
         self._dice = random.Random(seed)
         self._numbers = itertools.count(1)
         self._by_hand: list[subprocess.Popen[bytes]] = []
@@ -170,7 +173,11 @@ class World:
         self._reader = asyncio.create_task(self._read_log())
         self.proxy.__enter__()
         self.client = AsyncClient(self.cluster.address)
-        self.recorder = Recorder(str(self.history), "chaos", "async", via_proxy=False)
+        self._proxied_client = AsyncClient(self.proxy.address)
+        self._recorders = {
+            via_proxy: Recorder(str(self.history), name, "async", via_proxy=via_proxy)
+            for via_proxy, name in OWN_CLIENTS.items()
+        }
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -179,6 +186,7 @@ class World:
             process.wait()
             self.journal.append("client killed", client=name)
         await self.client.close()
+        await self._proxied_client.close()
         self.proxy.__exit__()
         await self.stop_cluster()
         for process in self._by_hand:
@@ -193,9 +201,22 @@ class World:
     def history(self) -> Path:
         return self.directory / "clients.jsonl"
 
-    async def ask(self, request: Request) -> Reply:
-        """Send a request of our own, as our client does."""
-        return await send(self.client, self.recorder, request)
+    async def ask(self, request: Request, *, via_proxy: bool = False) -> Reply:
+        """Send a request of our own, and wait for its reply."""
+        _, reply = self._send(request, via_proxy)
+        return await reply
+
+    async def begin(self, request: Request, *, via_proxy: bool = False) -> None:
+        """Send a request of our own, and wait until it runs or has ended."""
+        with self.runs.open("rb") as runs:
+            runs.seek(0, os.SEEK_END)
+            op, reply = self._send(request, via_proxy)
+            self._begun.append(reply)
+            await until(lambda: reply.done() or f'"{op}"'.encode() in runs.read(), PATIENCE_S)
+
+    def _send(self, request: Request, via_proxy: bool) -> tuple[str, asyncio.Task[Reply]]:
+        client = self._proxied_client if via_proxy else self.client
+        return send(client, self._recorders[via_proxy], request)
 
     async def wait_until_serving(self) -> None:
         """Wait until a small request is answered."""
@@ -265,7 +286,9 @@ class World:
 
     async def wait_for_outcomes(self) -> None:
         """Wait until no living client has an open operation. C1 reports one that never ends."""
-        living = {"chaos", *(name for name, _ in self.clients.values())}
+        await asyncio.gather(*self._begun)
+        self._begun.clear()
+        living = {*OWN_CLIENTS.values(), *(name for name, _ in self.clients.values())}
         await until(lambda: living.isdisjoint(self._open.clients()), PATIENT_S + 2 * PATIENCE_S)
 
     async def stop_clients(self) -> None:
