@@ -5,6 +5,7 @@ not get its answer, a latency above the row's limit, or a cluster that did not r
 """
 
 import argparse
+import os
 import random
 import sys
 
@@ -15,6 +16,8 @@ from tests.tools.load_under_faults.rows import ROWS, WORKERS, Row
 
 def main() -> int:
     arguments = _arguments()
+    # An installed package is compiled. Without its bytecode, a worker needs twice as long to start.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     workers = f"{WORKERS} workers unless --help says otherwise"
     print(f"{arguments.seconds:g} s a row on {workers}, seed {arguments.seed}\n{HEADING}")
     measured: dict[str, Figures] = {}

@@ -27,6 +27,8 @@ def _problems_of_answers(row: Row, figures: Figures) -> Iterator[str]:
         yield f"{figures.wrong_answers} wrong answers"
     if not row.allows_failover and (figures.failovers or figures.reruns):
         yield "requests failed over or ran twice"
+    if row.needs_failover and not figures.failovers:
+        yield "no request failed over"
     if row.replaces_workers and figures.processes <= row.workers:
         yield "no worker was replaced"
 

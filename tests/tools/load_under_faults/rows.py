@@ -5,12 +5,22 @@ from functools import partial
 
 from tests.support.waiting import PATIENCE_S
 from tests.tools.load_under_faults.faults import CRASH_AFTER_S, Fault, Injector
-from tests.tools.load_under_faults.queueing import queueing_limit_s
+from tests.tools.load_under_faults.queueing import (
+    outages_of_crash,
+    outages_of_two_hangs,
+    queueing_limit_s,
+)
 from tests.tools.load_under_faults.traffic import Traffic, http, own_client
 
 WORKERS = 4
 TRY_TIMEOUT_S = 1.0
 SLOW_LOAD_S = 2.0
+UNNOTICED_MAX_S = 0.1
+"""The limit for any request without a fault, or whose worker is killed while it runs."""
+STACK_GRACE_S = 0.5
+"""How long a worker at its limit may take to write its stack, before it is killed."""
+FREEZE_NOTICED_S = 3.0
+"""A frozen worker must be killed within this time, however long its attempt's limit is."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +37,8 @@ class Row:
     """An earlier row with the same load and no faults. The p99 is limited to a multiple of its."""
     allows_failover: bool = True
     """If False, no request may fail over or run twice."""
+    needs_failover: bool = False
+    """If True, a request must fail over. Otherwise the fault has hit none, and shows nothing."""
     replaces_workers: bool = False
     """If True, more processes than ``workers`` must have served."""
     workers: int = WORKERS
@@ -35,8 +47,14 @@ class Row:
 
 
 # The faults of these rows must be hard to notice for a client.
-_unnoticed = partial(Row, p99_max_s=0.04, latency_max_s=0.1)
-_limit_without_two_workers_s = partial(queueing_limit_s, Traffic(), workers_left=WORKERS - 2)
+_unnoticed = partial(Row, p99_max_s=0.04, latency_max_s=UNNOTICED_MAX_S)
+_frozen = partial(
+    _unnoticed,
+    faults=[Fault(Injector.freeze_busy_worker, 3), Fault(Injector.resume_workers, 9)],
+    needs_failover=True,
+    replaces_workers=True,
+)
+_TWO_HANGS_S = queueing_limit_s(Traffic(), outages_of_two_hangs(TRY_TIMEOUT_S))
 
 _ONE_KIND_OF_FAULT = [
     _unnoticed("calm", "no fault"),
@@ -46,18 +64,24 @@ _ONE_KIND_OF_FAULT = [
         "SIGKILL to a busy worker every second, 7 times",
         [Fault(Injector.kill_busy_worker, 2 + number) for number in range(7)],
     ),
-    Row(
+    _frozen(
         "freeze",
         "SIGSTOP to a busy worker for 6 s",
-        [Fault(Injector.freeze_busy_worker, 3), Fault(Injector.resume_workers, 9)],
-        p99_max_s=0.04,
-        latency_max_s=1.2,
+        # The next attempt begins when the worker has ended. A frozen one writes no stack, and so
+        # uses all the time that it has for that.
+        latency_max_s=TRY_TIMEOUT_S + STACK_GRACE_S + UNNOTICED_MAX_S,
+    ),
+    _frozen(
+        "freeze-default-limit",
+        "freeze, without a try_timeout that would find the worker first",
+        options=(),
+        latency_max_s=FREEZE_NOTICED_S + UNNOTICED_MAX_S,
     ),
     Row(
         "poison",
         "every second a request that crashes its workers",
         [Fault(Injector.send_crashing_request, 0.5 + number) for number in range(11)],
-        p99_max_s=_limit_without_two_workers_s(held_s=CRASH_AFTER_S),
+        p99_max_s=queueing_limit_s(Traffic(), outages_of_crash(CRASH_AFTER_S)),
         latency_max_s=0.15,
     ),
     Row(
@@ -75,9 +99,9 @@ _ONE_KIND_OF_FAULT = [
     Row(
         "hang",
         "two requests that never end",
-        [Fault(Injector.send_hanging_request, 3), Fault(Injector.send_hanging_request, 4)],
-        p99_max_s=_limit_without_two_workers_s(held_s=TRY_TIMEOUT_S),
-        latency_max_s=0.2,
+        [Fault(Injector.send_hanging_request, at_s) for at_s in (3, 3 + TRY_TIMEOUT_S)],
+        p99_max_s=_TWO_HANGS_S,
+        latency_max_s=_TWO_HANGS_S + UNNOTICED_MAX_S,
     ),
     Row(
         "broken-worker",

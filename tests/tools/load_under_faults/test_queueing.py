@@ -4,13 +4,23 @@ from heapq import heapreplace
 
 import pytest
 
-from tests.tools.load_under_faults.queueing import OVERHEAD_MAX_S, RESTART_MAX_S, queueing_limit_s
+from tests.tools.load_under_faults.queueing import (
+    OVERHEAD_MAX_S,
+    Outage,
+    outages_of_crash,
+    outages_of_two_hangs,
+    queueing_limit_s,
+)
 from tests.tools.load_under_faults.traffic import Traffic
 
 
-def simulated_latencies_s(traffic, workers, seconds):
-    """Give each request, in the order of arrival, to the worker that is free first."""
-    free_at = [0.0] * workers
+def simulated_latencies_s(traffic, outages):
+    """Give each request, in the order of arrival, to the worker that is free first. Workers only
+    come back, so each outage must leave at least as many as the one before."""
+    free_at, seconds = [], 0.0
+    for outage in outages:
+        free_at += [seconds] * (outage.workers_left - len(free_at))
+        seconds += outage.seconds
     for number in range(round(seconds * traffic.rate_per_s)):
         due_at = number / traffic.rate_per_s
         ended_at = max(due_at, free_at[0]) + traffic.job_s + OVERHEAD_MAX_S
@@ -18,10 +28,15 @@ def simulated_latencies_s(traffic, workers, seconds):
         yield ended_at - due_at
 
 
-@pytest.mark.parametrize("held_s", [0.0, 1.2])
-@pytest.mark.parametrize("workers_left", [1, 2, 3])
-def test_the_limit_is_the_highest_latency_of_an_ideal_queue(workers_left, held_s):
-    traffic = Traffic()
-    highest_s = max(simulated_latencies_s(traffic, workers_left, held_s + RESTART_MAX_S))
-    limit_s = queueing_limit_s(traffic, workers_left=workers_left, held_s=held_s)
-    assert limit_s == pytest.approx(highest_s, rel=0.05)
+@pytest.mark.parametrize(
+    "outages",
+    [
+        *([Outage(seconds, left)] for seconds in (0.5, 1.7) for left in (1, 2, 3)),
+        outages_of_crash(0.005),
+        outages_of_two_hangs(1.0),
+    ],
+    ids=str,
+)
+def test_the_limit_is_the_highest_latency_of_an_ideal_queue(outages):
+    highest_s = max(simulated_latencies_s(Traffic(), outages))
+    assert queueing_limit_s(Traffic(), outages) == pytest.approx(highest_s, rel=0.05)

@@ -50,3 +50,12 @@ def test_one_bad_figure_is_reported_as_one_problem(name, change, problem):
     assert problems(row, GOOD, baseline) == []
     [found] = problems(row, replace(GOOD, **change), baseline)
     assert problem in found
+
+
+@pytest.mark.parametrize("name", ["freeze", "freeze-default-limit"])
+def test_a_freeze_must_hit_a_request_and_end_in_time(name):
+    hit = replace(GOOD, failovers=1)
+    late = replace(hit, latencies_s={"p99": 0.03, "max": 3.2})
+    assert problems(ROWS[name], hit) == []
+    assert problems(ROWS[name], GOOD) == ["no request failed over"]
+    assert problems(ROWS[name], late) == ["max is above its limit"]
