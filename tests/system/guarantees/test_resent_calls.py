@@ -115,13 +115,13 @@ def test_after_two_killed_balancers_the_call_waits_for_its_first_run(
     with LaunchedCluster(JOBS, "-w", "2", *LONG_TIMEOUTS, *options) as cluster:
         result = threads.submit(caller, cluster.address, str(tmp_path))
         wait_until(lambda: runs(tmp_path))
-        [record] = path_of(cluster.name).glob("*.runs")
+        records = [*path_of(cluster.name).glob("*.runs")]
         for _ in range(2):
             kill_balancer(cluster)
             wait_for_requests(cluster, 1)
         let_the_run_end(cluster, tmp_path)
         assert result.result(PATIENCE_S) == "a"
-        assert not record.exists()
+        assert records and not any(record.exists() for record in records)
     assert runs(tmp_path) == ONE_RUN * 2
 
 

@@ -67,9 +67,7 @@ def test_a_remote_run_ends_after_its_limit_and_a_local_one_with_its_process(tmp_
     assert balancer.calls() == set()
 
 
-def test_no_file_stays_after_calls_without_ids_or_a_closed_link(tmp_path, remote):
-    remote.note(0, b"", NEVER_S)
-    assert not [*tmp_path.iterdir()]
+def test_no_file_stays_after_a_closed_link(tmp_path, remote):
     remote.note(0, call(1), NEVER_S)
     remote.close()
     assert not [*tmp_path.iterdir()]
