@@ -30,7 +30,8 @@ class SharedContext:
 
     def run_alone[Result](self, work: Callable[..., Result], *arguments: Any) -> Result:
         """Run ``work``, which takes descriptors, while no other thread starts the context. A signal
-        handler or a finalizer may call this in the middle of other such work."""
+        handler or a finalizer may call this in the middle of other such work. ``work`` must not
+        switch to another greenlet."""
         if self._lock.is_interrupted():
             return work(*arguments)
         return self._lock.run(work, *arguments)

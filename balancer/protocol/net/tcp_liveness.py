@@ -5,11 +5,12 @@ and heartbeats have to wait behind a large frame. So it would end a slow connect
 transferring a large message.
 """
 
+import _socket
 import socket
 import struct
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import cache
 
 CHECK_INTERVAL_S = 0.25
@@ -29,16 +30,18 @@ def has_counters() -> bool:
     if sys.platform != "linux":
         return False
     try:
-        with (
-            socket.create_server(("127.0.0.1", 0)) as listener,
-            socket.create_connection(listener.getsockname(), timeout=1) as connection,
-        ):
+        # Not gevent's sockets, which may wait for another thread while the caller holds a lock.
+        with closing(_socket.socket()) as listener, closing(_socket.socket()) as connection:
+            listener.bind(("127.0.0.1", 0))
+            listener.listen()
+            connection.settimeout(1)
+            connection.connect(listener.getsockname())
             return _read(connection)[0] > 0  # even the handshake's SYN counts as an acked byte
     except OSError, struct.error:
         return False
 
 
-def _read(connection: socket.socket) -> tuple[int, ...]:
+def _read(connection: _socket.socket) -> tuple[int, ...]:
     return _COUNTERS.unpack(connection.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _COUNTERS.size))
 
 

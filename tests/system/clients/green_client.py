@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from balancer import Cluster
+from tests.support.ports import free_address
 from tests.support.waiting import NEVER_S, PATIENCE_S
 from tests.system.clients import ending_program
 
@@ -170,3 +171,31 @@ def test_all_submitted_calls_run_before_the_program_exits(tmp_path):
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=True)
     assert "Traceback" not in done.stderr
     assert len((tmp_path / "begun").read_text().split()) == ending_program.CALLS
+
+
+FIRST_CLIENTS = """
+import gevent.monkey; gevent.monkey.patch_all()
+import sys
+from balancer import Client
+
+def ask(number):
+    with Client(sys.argv[1]) as client:
+        return client.call(number)
+
+def ask_later(number):
+    gevent.monkey.get_original("time", "sleep")(0.5)
+    return ask(number)
+
+pool = gevent.get_hub().threadpool
+tasks = [pool.spawn(ask_later, number) for number in range(pool.maxsize)]
+print(ask(-1), [task.get() for task in tasks] == [*range(pool.maxsize)])
+"""
+
+
+def test_the_first_client_does_not_wait_for_pool_threads_that_wait_for_it(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "green_jobs.py").write_text(JOBS)
+    with Cluster("green_jobs:work", workers=1, bind=free_address()) as cluster:
+        command = [sys.executable, "-c", FIRST_CLIENTS, cluster.address]
+        run = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert (run.returncode, run.stdout) == (0, "-1 True\n"), run.stderr
