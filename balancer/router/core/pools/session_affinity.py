@@ -32,12 +32,14 @@ _HASHES = 1 << 8 * _HASH_BYTES
 class Affinity:
     """A request's session key, and the state of its wait for the worker that usually serves it."""
 
-    __slots__ = ("awaited_slot", "key_hash", "may_wait", "timer")
+    __slots__ = ("awaited_slot", "key_hash", "may_wait", "timer", "unfit")
 
     def __init__(self, key: str, *, may_wait: bool) -> None:
         # Only the hash is kept. A client may send a long key, which would otherwise stay in the
         # cache of ``own_order``.
         self.key_hash = _hash(key.encode())
+        self.unfit: Set[str] = frozenset()
+        """The slots that the key skips, because their workers lack the request's function."""
         self.reset(may_wait=may_wait)
 
     def reset(self, *, may_wait: bool) -> None:
@@ -91,7 +93,8 @@ def await_preferred(affinity: Affinity, pool: Pool) -> None:
 
 def _in_rotation(affinity: Affinity, pool: Pool) -> Iterator[Worker]:
     """Yield the pool's usable workers in the order in which a session key prefers them."""
-    workers = (pool.workers[slot] for slot in own_order(affinity.key_hash, tuple(pool.workers)))
+    order = own_order(affinity.key_hash, tuple(pool.workers))
+    workers = (pool.workers[slot] for slot in order if slot not in affinity.unfit)
     return (worker for worker in workers if worker.state in IN_ROTATION)
 
 

@@ -53,6 +53,8 @@ class Placement:
         if slots or self.unfit:
             before, self.unfit = self.unfit, frozenset(slots)
             self.excluded = (self.excluded - before) | self.unfit
+            if self.affinity is not None:
+                self.affinity.unfit = self.unfit
 
     def pools_left(self) -> list[Pool]:
         return [pool for pool in self.pools if pool.name not in self.excluded_pools]

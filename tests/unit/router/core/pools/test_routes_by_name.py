@@ -10,7 +10,7 @@ from balancer.router.core.events import Reconfigured, RequestsArrived, SlotSpare
 from balancer.router.core.pools.all_pools import Pools
 from balancer.router.core.pools.functions import Functions
 from balancer.router.core.pools.routes import Routes
-from tests.support.core.story import Story, connects, dies, ready, request
+from tests.support.core.story import Story, answer, connects, dies, ready, request
 
 ONE_FRAME = PoolSettings(header=False)
 
@@ -225,6 +225,14 @@ def test_calls_of_the_new_name_that_arrive_together_find_the_new_worker():
     story.at(1000.1, *replaces("a#2", "m:cube"))
     arrivals = RequestsArrived(tuple(request(number, route="cube") for number in range(1, 6)))
     assert story.at(1000.2, arrivals) == ["1 -> a#2 (attempt 1)"]
+
+
+def test_a_session_key_prefers_only_workers_that_have_the_new_name():
+    story = about_to_cube()
+    story.at(1000.1, *replaces("a#2", "m:cube"))
+    for number, key in enumerate("uvwxyz"):
+        said = story.at(1000.2, request(number, route="cube", key=key), answer("a#2"))
+        assert said == [f"{number} -> a#2 (attempt 1)", f"{number} <- 200 from a#2"]
 
 
 def test_the_slot_of_a_stopped_old_worker_is_started_for_the_new_name():
