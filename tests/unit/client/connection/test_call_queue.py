@@ -44,6 +44,15 @@ def test_a_program_that_was_suspended_beyond_a_deadline_still_reads_the_answer()
         assert call.reply().body == 1
 
 
+def test_a_program_waits_only_as_much_longer_as_it_was_late():
+    with balancing(silence) as up, closing(Connection(up.address, monotonic())) as connection:
+        call = submit(connection)
+        advance_until(connection, lambda: up.asked)
+        connection.advance(call.ends_at + 1)
+        connection.advance(call.ends_at + 2.1)
+        assert call.reply().status == 504
+
+
 def test_a_program_that_is_always_late_waits_longer_only_once():
     with balancing(silence) as up, closing(Connection(up.address, monotonic())) as connection:
         call = submit(connection)
