@@ -121,7 +121,8 @@ def test_after_two_killed_balancers_the_call_waits_for_its_first_run(
             wait_for_requests(cluster, 1)
         let_the_run_end(cluster, tmp_path)
         assert result.result(PATIENCE_S) == "a"
-        assert records and not any(record.exists() for record in records)
+        assert records
+        assert not any(record.exists() for record in records)
     assert runs(tmp_path) == ONE_RUN * 2
 
 
