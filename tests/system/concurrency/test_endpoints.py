@@ -123,7 +123,7 @@ def test_a_worker_that_is_about_to_be_killed_takes_no_new_balancer(tmp_path):
             worker.wait_for_log("takes too long; its stack")
             send(second, 0, {"op": "ping"})
             second.send_multipart([b"\0\0", b"", *PULSE])
-            assert second.recv_multipart()[2:] == PULSE
+            assert second.recv_multipart()[2:] == [PULSE[0], b"\0\1"]  # the lane of the first
             (tmp_path / "gate").touch()
             assert msgpack.unpackb(second.recv_multipart()[2])["lanes"] == 4
 
