@@ -12,11 +12,11 @@ from tests.faults.mutants.table_of_overflow import OVERFLOW
 from tests.faults.mutants.table_of_overload import OVERLOAD
 from tests.faults.mutants.table_of_ranges import RANGES
 from tests.faults.mutants.table_of_requests import REQUESTS
+from tests.faults.mutants.table_of_resends import RESENDS
 from tests.faults.mutants.table_of_scheduling import SCHEDULING
 from tests.faults.mutants.table_of_sessions import SESSIONS
 from tests.faults.mutants.table_of_slow_requests import SLOW_REQUESTS
 from tests.faults.mutants.table_of_workers import WORKERS
-from tests.faults.simulation.resends.table_of_bugs import RESENDS
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ They need no model of the core, because they judge by what the processes and cli
 - A resent call waits only for its own run, or for a free worker.
 
 Begin with ``calls.py``. ``clients.py`` has the connections, ``cluster.py`` the processes, and
-``world.py`` the main loop. ``table_of_bugs.py`` has the bugs that ``tests.faults.mutants`` plants.
+``world.py`` the main loop.
 
 All workers can be killed, and no call is hedged, because runs may overlap otherwise. The worlds do
 not read run records: they send ``RunsInherited`` as a balancer would whose records are complete.

@@ -1,4 +1,4 @@
-"""Two faults that random chaos seldom combines: no descriptor is left, and the balancer dies."""
+"""A call is recorded for the next balancer even if no file descriptor is left."""
 
 import os
 import resource
@@ -14,7 +14,7 @@ from tests.support.clusters.cluster_processes import children_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="chaos runs only on Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="prlimit needs Linux")
 def test_a_workers_first_call_is_recorded_even_if_no_descriptor_is_left(tmp_path) -> None:
     record, gate = Record(tmp_path / "runs"), tmp_path / "gate"
     job = {"record": record.path, "until": str(gate)}
