@@ -167,7 +167,7 @@ def test_the_call_waits_for_a_remote_worker(tmp_path, threads, secrets, options)
             addresses.append(stack.enter_context(worker).address)
         stack.callback((tmp_path / "gate").touch)
         cluster = stack.enter_context(
-            cluster_for(tmp_path, addresses, *LONG_TIMEOUTS, secrets=secrets)
+            cluster_for(tmp_path, addresses, "--revive-grace=5m", *LONG_TIMEOUTS, secrets=secrets)
         )
         cluster.wait_for_log("ready on")
         cluster.wait_for_workers(2)
