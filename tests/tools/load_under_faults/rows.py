@@ -52,7 +52,6 @@ _frozen = partial(
     _unnoticed,
     faults=[Fault(Injector.freeze_busy_worker, 3), Fault(Injector.resume_workers, 9)],
     needs_failover=True,
-    replaces_workers=True,
 )
 _TWO_HANGS_S = queueing_limit_s(Traffic(), outages_of_two_hangs(TRY_TIMEOUT_S))
 
