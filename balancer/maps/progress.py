@@ -10,12 +10,13 @@ from balancer.system.text.run_and_install_commands import how_to_install
 
 _FORMAT = "{l_bar}{bar}| {n_fmt}/{total_fmt}{postfix} [{elapsed}<{remaining}, {rate_fmt}]"
 """The failures stand before the times, because a narrow terminal cuts off the end."""
-_SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
-_CLEAR_BELOW = (
-    f"{_SAVE_CURSOR}\x1b[r{_RESTORE_CURSOR}"  # let all rows scroll
-    "\x1bD\x1b[A"  # go down and up again, which leaves the last row
-    f"{_SAVE_CURSOR}\x1b[E\x1b[J{_RESTORE_CURSOR}"  # erase the rows below the cursor
-)
+_NO = ("", "0", "f", "false", "n", "no", "none", "null", "off")
+"""The values of ``TQDM_DISABLE`` with which tqdm shows its own bars."""
+
+
+def is_bar_disabled() -> bool:
+    """Return True if the user has turned off all bars with tqdm's variable ``TQDM_DISABLE``."""
+    return os.environ.get("TQDM_DISABLE", "").strip().lower() not in _NO
 
 
 def tqdm_class() -> Any:
@@ -32,7 +33,8 @@ class ProgressBar:
     """Shows how many calls have ended, and how many of them have failed.
 
     Workers and their subprocesses write to a terminal directly, so no lock could order their lines.
-    The bar therefore stays in the last row, and the terminal is told to scroll only the others.
+    The bar therefore fills its row exactly, which makes the terminal begin a new row for any other
+    text. It changes no mode of the terminal, because a killed program could not change that back.
     """
 
     def __init__(self, total: int | None) -> None:
@@ -42,7 +44,8 @@ class ProgressBar:
         self._counts = self._logged_counts = (0, 0, 0)
         self._next_log_s = 1.0
         self._in_notebook = None
-        if type(self._stream).__module__.startswith("ipykernel"):
+        self._is_disabled = is_bar_disabled()
+        if not self._is_disabled and type(self._stream).__module__.startswith("ipykernel"):
             # Without smoothing, the rate is that since the start, and leaves out ``initial``.
             self._in_notebook = self._tqdm(total=total, bar_format=self._format, smoothing=0)
 
@@ -52,9 +55,8 @@ class ProgressBar:
         if self._in_notebook is not None:
             self._in_notebook.n, self._in_notebook.initial = ended, stored
             self._in_notebook.set_postfix_str(f"{failed} failed")
-        elif size := self._terminal_size():
-            last_row = f"\x1b[1;{size.lines - 1}r\x1b[{size.lines};1H{self._text(size.columns - 1)}"
-            self._write(_CLEAR_BELOW + _SAVE_CURSOR + last_row + _RESTORE_CURSOR)
+        elif columns := self._terminal_columns():
+            self._write(f"\r{self._text(columns):{columns}}")
         elif self._counts != self._logged_counts and self._elapsed_s() >= self._next_log_s:
             # The pauses grow, so that a whole night adds about a hundred lines to a log.
             self._logged_counts, self._next_log_s = self._counts, self._elapsed_s() * 1.1 + 1
@@ -65,8 +67,8 @@ class ProgressBar:
         if self._in_notebook is not None:
             self._in_notebook.close()
             self._stream.flush()
-        elif size := self._terminal_size():
-            self._write(f"{_CLEAR_BELOW}\r\x1b[K{self._text(size.columns - 1)}\n")
+        elif columns := self._terminal_columns():
+            self._write(f"\r{self._text(columns):{columns}}\n")
         else:
             self._write(f"{self._text(None)}\n")
 
@@ -87,15 +89,21 @@ class ProgressBar:
         )
         return text[:columns]
 
-    def _terminal_size(self) -> os.terminal_size | None:
-        """Return the size of the terminal, or None if there is none with a row to spare."""
+    def _terminal_columns(self) -> int:
+        """Return the width of the terminal, or 0 if there is none whose row the bar may redraw."""
         try:
-            size = os.get_terminal_size(self._stream.fileno())
+            descriptor = self._stream.fileno()
+            columns = os.get_terminal_size(descriptor).columns
         except AttributeError, OSError, ValueError:
-            return None
-        return size if min(size) > 2 and os.environ.get("TERM") != "dumb" else None
+            return 0
+        with suppress(OSError):  # It need not be the controlling terminal.
+            if os.tcgetpgrp(descriptor) != os.getpgrp():
+                return 0  # The program runs in the background, and the row has the shell's prompt.
+        return 0 if os.environ.get("TERM") == "dumb" else columns
 
     def _write(self, text: str) -> None:
+        if self._is_disabled:
+            return
         # One write, so that no other process's text gets into it. The map outlasts its stderr.
         with suppress(AttributeError, OSError, ValueError):
             self._stream.write(text)

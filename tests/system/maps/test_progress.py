@@ -1,6 +1,7 @@
 """The bar of ``map(progress=True)``, in a terminal and in a log."""
 
 import re
+import signal
 import sys
 from contextlib import closing, contextmanager
 
@@ -22,7 +23,7 @@ def work(item):
         time.sleep(0.01)
     if item == "talk":
         for number in range(20):
-            print(f"worker {number}", flush=True)
+            sys.stdout.write(f"worker {number}\\n")
             subprocess.run(["sh", "-c", f"echo child {number} >&2"])
             time.sleep(0.02)
     return item
@@ -55,7 +56,9 @@ def batch(folder, kind="Executor", size=(80, 24)):
 
 
 def wait_for_bar(terminal, text):
-    return terminal.wait_until(lambda screen: text in screen.split("\n")[-1]).split("\n")
+    """Wait until the last row that is not empty has the text, and return the rows up to it."""
+    screen = terminal.wait_until(lambda screen: text in screen.rstrip().split("\n")[-1])
+    return screen.rstrip().split("\n")
 
 
 def assert_all_rows_scroll(terminal):
@@ -67,17 +70,17 @@ def assert_all_rows_scroll(terminal):
 
 @pytest.mark.parametrize("kind", ["Executor", "Cluster"])
 def test_the_bar_counts_past_a_hanging_call_and_no_output_tears_it(tmp_path, kind):
-    with batch(tmp_path, kind, (100, 30)) as terminal:
+    with batch(tmp_path, kind, (100, 100)) as terminal:
         (tmp_path / "talk").touch()
         terminal.wait_for("child 19")
         *above, bar = wait_for_bar(terminal, "3/4")
         assert re.match(BAR, bar)
-        said = [re.sub(r".*\| (?=worker|child)", "", line) for line in above if line]
-        assert len(said) == 28
-        assert [line for line in said if not re.fullmatch(r"(worker|child) \d+", line)] == []
+        said = [re.sub(r".*\| (?=worker|child)", "", row) for row in above]
+        expected = [f"{who} {number}" for number in range(20) for who in ("worker", "child")]
+        assert [line for line in expected if line not in said] == []
         (tmp_path / "end").touch()
         assert terminal.wait_for_end() == 0
-        assert terminal.wait_for("4/4, 1 failed").count("%|") == 1
+        assert wait_for_bar(terminal, "4/4, 1 failed")[:-1] == above
         assert_all_rows_scroll(terminal)
 
 
@@ -85,10 +88,28 @@ def test_the_bar_follows_the_size_of_the_terminal(tmp_path):
     with batch(tmp_path, size=(30, 4)) as terminal:
         for size in [(100, 20), (40, 10)]:
             terminal.resize(*size)
-            terminal.wait_until(lambda screen, size=size: len(screen.split("\n")[-1]) < size[0])
-            *above, bar = wait_for_bar(terminal, "2/4")
-            assert re.match(BAR, bar)
-            assert not any(above)
+            terminal.output = b""
+            terminal.wait_until(lambda _: terminal.output.count(b"\r") > 2)
+            assert len(terminal.output.split(b"\r")[-2].decode()) == size[0]
+            assert re.match(BAR, wait_for_bar(terminal, "2/4")[-1])
+
+
+def test_the_terminal_is_normal_after_a_kill(tmp_path):
+    with batch(tmp_path) as terminal:
+        terminal.process.terminate()
+        assert terminal.wait_for_end() == -signal.SIGTERM
+        assert_all_rows_scroll(terminal)
+        # No mode was ever set, so Ctrl-Z leaves none behind either.
+        assert b"\x1b" not in terminal.output
+
+
+@pytest.mark.parametrize(("value", "is_shown"), [("1", False), ("True", False), ("0", True)])
+def test_tqdm_disable_is_obeyed(monkeypatch, capsys, value, is_shown):
+    monkeypatch.setenv("TQDM_DISABLE", value)
+    bar = progress.ProgressBar(2)
+    bar.show(2, 0, 0)
+    bar.close()
+    assert bool(capsys.readouterr().err) == is_shown
 
 
 def test_the_terminal_is_normal_after_ctrl_c(tmp_path):
