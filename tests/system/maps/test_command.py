@@ -16,15 +16,18 @@ from tests.support.top.terminals import Terminal
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 WORK = f"""
-import collections, datetime, os, pathlib, time
+import collections, dataclasses, datetime, os, pathlib, time
 
-class Plain:
-    def __repr__(self):
-        return "Plain()"
+class Opaque:
+    pass
 
-class Unprintable:
-    def __repr__(self):
+class Unprintable(Exception):
+    def __str__(self):
         raise ValueError("no text")
+
+@dataclasses.dataclass
+class Row:
+    value: object
 
 def cycle():
     (items := []).append(items)
@@ -103,18 +106,41 @@ def test_an_empty_stdin_gets_a_note():
     )
 
 
-def test_any_result_is_valid_json():
+def test_a_result_is_printed_whole_or_is_an_error():
     results = {
         "b'abc'": "YWJj",
         "float('nan')": "nan",
         "{1: (2, None)}": {"1": [2, None]},
         "datetime.date(2020, 1, 2)": "2020-01-02",
-        "[1, Plain()]": [1, "Plain()"],
+        "{('a', 1): 2}": {'["a", 1]': 2},
         "2 ** 80": 2**80,
-        "cycle()": "(nested too deeply to be printed)",
+        "Row({2 ** 80})": {"value": [2**80]},
+        "pathlib.Path(os.fsdecode(b'caf\\xe9'))": os.fsdecode(b"caf\xe9"),
     }
-    code, lines, _ = run(command("work:run", *results))
-    assert (code, {line["input"]: line["result"] for line in lines}) == (0, results)
+    refused = ["[1, Opaque()]", "Row(Opaque())", "{Opaque(): 1}", "cycle()"]
+    code, lines, _ = run(command("work:run", *results, *refused))
+    assert code == 1
+    assert {line["input"]: line["result"] for line in lines if "result" in line} == results
+    assert [line["input"] for line in lines if "no JSON form" in line.get("error", "")] == refused
+
+
+@pytest.mark.parametrize(
+    ("head", "parameters", "is_path"),
+    [
+        ("from pathlib import Path", "one: Path, other: Absent = None", True),
+        ("lazy from pathlib import Path", "one: Path | None", True),
+        ("from __future__ import annotations", "one: Path | None, other: 1 / 0 = None", True),
+        ("", "one: pathlib.Path", True),
+        ("from pathlib import Path", "one: str | Path, other: Path = None", False),
+        ("from zipfile import Path", "one: Path", False),
+    ],
+)
+def test_a_function_gets_a_path_if_its_annotation_says_so(tmp_path, head, parameters, is_path):
+    source = f"{head}\ndef is_path({parameters}):\n    return hasattr(one, 'suffix')\n"
+    (tmp_path / "typed.py").write_text(source)
+    inputs = ["./a", "b/", "a"]
+    code, lines, _ = run(command("typed:is_path", *inputs, "-w", "1"))
+    assert (code, lines) == (0, [{"input": one, "result": is_path} for one in inputs])
 
 
 def test_failures_are_listed_at_the_end_and_the_batch_goes_on():
@@ -180,3 +206,19 @@ def test_a_terminal_gets_the_bar(tmp_path):
     with closing(Terminal(80, 24, *command("work:run", "1", "1/0"), env={}, cwd=tmp_path)) as shown:
         assert shown.wait_for_end() == 1
         shown.wait_for('{"input":"1","result":1}', "| 2/2, 1 failed [", "1 of 2 failed:")
+
+
+def test_a_line_takes_the_place_of_the_bar(tmp_path):
+    words = command("work:run", "wait_for('go')", "hang()")
+    with closing(Terminal(80, 24, *words, env={}, cwd=tmp_path)) as shown:
+        shown.wait_for("0/2")
+        (tmp_path / "go").touch()
+        assert shown.wait_for('"result":null}', "1/2").startswith('{"input":')
+
+
+def test_tqdm_disable_leaves_only_the_lines(tmp_path):
+    words, variables = command("work:run", "1"), {"TQDM_DISABLE": "1"}
+    with closing(Terminal(80, 24, *words, env=variables, cwd=tmp_path)) as shown:
+        assert shown.wait_for_end() == 0
+        shown.wait_for("result")
+        assert shown.output == b'{"input":"1","result":1}\r\n'
