@@ -37,7 +37,8 @@ lazy from balancer.errors import (
 lazy from balancer.errors.handler import BadRequest, Decline, Retry
 lazy from balancer.executor.errors import CallTimedOut, WorkerDied
 lazy from balancer.executor.executor import Executor
-lazy from balancer.maps.journal import Journal, JournalError
+lazy from balancer.maps.journal.database import JournalError
+lazy from balancer.maps.journal.reader import Journal
 lazy from balancer.protocol.values.registry import register_type
 lazy from balancer.protocol.wire.reply import Reply, Try
 lazy from balancer.worker.current_request import Current, current, replace_worker
@@ -45,7 +46,7 @@ lazy from balancer.worker.task import task
 
 # Increase the version for each release: pip does not replace a package by one with the same
 # version.
-__version__ = "0.72.0"
+__version__ = "0.73.0"
 
 __all__ = [
     "AsyncClient",

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from copy import copy
 from functools import partial
 from multiprocessing import spawn
-from typing import Any, cast
+from typing import Any
 
 from balancer.executor.channel import Message
 from balancer.executor.pickles import pickling
@@ -37,6 +37,7 @@ from balancer.executor.pickles.pickling import (
 )
 from balancer.system.own_modules import MAIN_NAMES
 from balancer.system.process.supported_python import assumption
+from balancer.system.used_names import asks_for_name
 lazy from balancer.executor.pickles.call_by_value import CallPickler, WatchingPickler
 
 _KEYS_OF_MAIN = ("init_main_from_name", "init_main_from_path")
@@ -101,7 +102,7 @@ class CallSender(Sender):
         bindings = set(_bindings(tree, False))
         above = {name for name, is_below, _ in bindings if not is_below}
         self._below_guard = {name for name, *how in bindings if all(how) or name not in above}
-        has_guard = _asks_for_name(tree)
+        has_guard = asks_for_name(tree)
         self._script = found if has_guard or not has_cloudpickle() else {}
         if self._script and not has_guard:
             self.hint = ": put what the script does under  if __name__ == '__main__':"
@@ -214,14 +215,6 @@ def _is_marimo_notebook() -> bool:
     return "__builtin__" in main and main.get("__loader__") is None and "get_ipython" not in main
 
 
-def _asks_for_name(tree: ast.AST) -> bool:
-    """Return True if the code compares ``__name__`` with something, or branches on it."""
-    asking = (one for one in ast.walk(tree) if isinstance(one, ast.Compare | ast.If | ast.Match))
-    questions = (getattr(one, "test", None) or getattr(one, "subject", one) for one in asking)
-    parts = (part for question in questions for part in ast.walk(cast(ast.AST, question)))
-    return any(isinstance(part, ast.Name) and part.id == "__name__" for part in parts)
-
-
 def _bindings(node: ast.AST, is_below: bool) -> Iterator[tuple[str, bool, bool]]:
     """Yield each top-level name of a script with two flags: whether it is defined under ``if
     __name__ == "__main__"``, and whether it is a function or class."""
@@ -230,6 +223,6 @@ def _bindings(node: ast.AST, is_below: bool) -> Iterator[tuple[str, bool, bool]]
     elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
         yield node.id, is_below, False
     else:
-        is_below |= isinstance(node, ast.If) and _asks_for_name(ast.If(node.test, [], []))
+        is_below |= isinstance(node, ast.If) and asks_for_name(ast.If(node.test, [], []))
         for child in ast.iter_child_nodes(node):
             yield from _bindings(child, is_below)

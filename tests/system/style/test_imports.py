@@ -105,7 +105,11 @@ def test_nothing_is_imported_in_the_middle_of_a_request(folder):
 
 
 def test_no_module_uses_a_name_that_could_run_code_from_a_peer():
-    of_own_data = {"executor.pickles.pickling", "maps.digests", "maps.journal"}
+    of_own_data = {
+        "executor.pickles.pickling",
+        "maps.journal.digests",
+        "maps.journal.stored_values",
+    }
     for module in SOURCES.keys() - {f"balancer.{name}" for name in of_own_data}:
         nodes = ast.walk(tree_of(module))
         names = {getattr(node, "id", None) or getattr(node, "attr", None) for node in nodes}

@@ -1,0 +1,199 @@
+"""What a journal compares of a map besides its inputs: its *code* and its *settings*.
+
+Code is what a worker has by itself: the text of the user's modules, the bytecode of a ``def``
+outside that text, and the globals that these read. Settings are what the program sends: bound
+arguments, ``initargs``, a pool's ``env``, a lambda, and the globals of a lambda or a cell.
+
+Each part has a name, which messages show and ``ignore`` takes.
+"""
+
+import builtins
+from collections import defaultdict, deque
+from collections.abc import Iterator
+from functools import partial
+from types import CodeType, FunctionType, LazyImportType, MethodType, ModuleType
+from typing import Any
+
+from balancer.maps.journal.digests import is_importable
+from balancer.maps.journal.module_texts import ModuleTexts
+from balancer.maps.journal.variables import Variables, functions_in, lambda_code_of, variables_in
+from balancer.maps.tracking import Tracking, Workers, numbered
+from balancer.system.own_modules import MAIN_NAMES, variables_of
+from balancer.system.used_names import data_of, globals_in, instructions_in, names_in
+
+Digests = dict[str, str]
+"""A digest for each name."""
+
+
+class Fingerprint:
+    """The code and the settings of one map."""
+
+    def __init__(self, tracking: Tracking) -> None:
+        self.name, self.function = tracking.name, tracking.function
+        workers = tracking.workers or Workers({})
+        self._texts, self._variables = ModuleTexts(workers), Variables(self._meet)
+        self._code: dict[str, set[str]] = defaultdict(set)
+        self._settings: dict[str, set[str]] = defaultdict(set)
+        self._met: dict[Any, Any] = {}
+        self._waiting: deque[tuple[Any, bool]] = deque()
+        bound = self._add_function(tracking.function)
+        self._add("the list of arguments", [*bound, *workers.settings], is_sent=True)
+        for name, value in workers.settings.items():
+            self._add(name, value, is_sent=True)
+        for handler in workers.handlers:
+            self._add_handler(handler, workers.are_processes)
+        self._follow_all()
+        self.code = _joined(self._code) | self._texts.digests
+        self.settings = _joined(self._settings)
+        of_one_run = self._texts.of_one_run
+        sent = {name: one for name, one in workers.settings.items() if id(one) not in of_one_run}
+        self.arguments = bound | sent
+        """The settings in which files are looked for."""
+
+    def add_from_input(self, definition: Any) -> Digests:
+        """Follow a function or class that an input contains, and return the code that this adds.
+        Its globals count as code, too, because the map's settings are fixed by then."""
+        self._meet(definition, is_sent=True)
+        if not self._waiting:
+            return {}
+        self._follow_all()
+        found = _joined(self._settings) | _joined(self._code) | self._texts.digests
+        known = self.code | self.settings
+        added = {name: digest for name, digest in found.items() if name not in known}
+        self.code |= added
+        return added
+
+    def _add_function(self, function: Any) -> dict[str, Any]:
+        """Add the function of the map, and return the arguments that a ``partial`` binds."""
+        bound: dict[str, Any] = {}
+        if type(function) is partial:
+            function, bound = function.func, numbered("args", function.args) | function.keywords
+        for name, value in bound.items():  # A time that is passed here is meant to be used.
+            self._settings[name].add(self._variables.digest(value, is_sent=True))
+        if isinstance(module := getattr(function, "__module__", None), str):
+            self._read(module, even_installed=True)  # The user's own package may be installed.
+        if type(function) is FunctionType and not is_importable(function):
+            # Name each variable of a lambda or a closure, so that ``ignore`` can take it.
+            self._meet(function, is_sent=True)
+            for name, value in variables_in(function).items():
+                self._add(name, value, is_sent=True)
+            function = lambda_code_of(function)
+        elif type(function) is MethodType:
+            self._add("self", function.__self__, is_sent=True)
+            function = function.__func__
+        self._add("the function", function, is_sent=True)
+        return bound
+
+    def _add_handler(self, handler: str, is_followed: bool) -> None:
+        """Add the text of a cluster's handler, and its globals if this program has imported it."""
+        module, _, name = handler.partition(":")
+        self._texts.read(module, even_installed=True)
+        found = self._texts.globals_of(module).copy() if is_followed else {}
+        for value in [found.get(name.partition(".")[0])] if name else found.values():
+            for one in value, *functions_in(value):
+                is_main = type(one) is FunctionType and self._texts.is_calling(one.__code__)
+                if issubclass(type(one), FunctionType | type) and not is_main:
+                    self._meet(one, is_sent=False)
+
+    def _add(self, name: str, value: Any, is_sent: bool) -> None:
+        """Add a variable. Several may have one name, as after a cell has run twice."""
+        if type(value) is not LazyImportType:
+            digest = self._variables.digest(value, is_sent, self._texts.of_one_run)
+            (self._settings if is_sent else self._code)[name.lstrip(".")].add(digest)
+
+    # --- following functions, classes and modules -------------------------------------------------
+
+    def _meet(self, value: Any, is_sent: bool) -> None:
+        # All the closures of one definition read the same globals.
+        is_closure = type(value) is FunctionType and not is_importable(value)
+        same = value.__code__ if is_closure else value
+        if (id(same), is_sent) not in self._met:
+            self._met[id(same), is_sent] = same
+            self._waiting.append((value, is_sent))
+
+    def _follow_all(self) -> None:
+        while self._waiting:
+            value, is_sent = self._waiting.popleft()
+            if type(value) is FunctionType:
+                self._follow_function(value, is_sent)
+            elif issubclass(type(value), ModuleType):
+                self._read(str(variables_of(value).get("__name__")))
+            elif self._variables.is_users(value.__module__):
+                self._follow_class(value, is_sent)
+
+    def _read(self, module: str, even_installed: bool = False) -> str:
+        """Add the text of a module that workers import, and return the module's name."""
+        if module not in MAIN_NAMES:
+            self._texts.read(module, even_installed)
+            return module
+        if self._texts.is_script_imported:
+            self._texts.read(self._texts.script)
+        return self._texts.script
+
+    def _follow_function(self, function: FunctionType, is_sent: bool) -> None:
+        code, home, path = function.__code__, function.__globals__, function.__qualname__
+        is_users = self._variables.is_users(home.get("__name__", ""))
+        if is_importable(function) and self._variables.is_users(function.__module__):
+            module = self._read(function.__module__)
+            is_sent &= not self._texts.has(module, path)
+            # The variables of a library's decorator are its own state.
+            inner = {"__wrapped__": vars(function).get("__wrapped__")}
+            for name, value in (variables_in(function) if is_users else inner).items():
+                self._add(f"{module}.{path}.{name}", value, is_sent)
+        if not is_users:
+            return
+        module = self._read(home.get("__name__", "__main__"))
+        is_in_text = self._texts.has(module, code.co_qualname) and "<locals>" not in path
+        if not is_in_text:
+            if lambda_code_of(function) is None:
+                self._add(f"{module}.{path}()", code, is_sent=False)
+            for imported in _imports_in(code):
+                self._texts.read(imported)
+        attributes = {*names_in(code)}
+        for name in sorted(globals_in(code)):
+            if name in home:
+                self._add(f"{module}.{name}", home[name], is_sent)
+                self._add_attributes(home[name], attributes)
+            elif name in vars(builtins):  # so that a new global of this name is a change
+                self._add(f"{module}.{name}", "builtin", is_sent)
+
+    def _add_attributes(self, value: Any, names: set[str]) -> None:
+        """Add the globals that a function reads as attributes, if the value is a user's module."""
+        variables = variables_of(value)
+        if variables and self._variables.is_users(module := variables.get("__name__", "")):
+            self._read(module)
+            for name in sorted(variables.keys() & names):
+                self._add(f"{module}.{name}", variables[name], is_sent=False)
+                self._add_attributes(variables[name], names - {name})
+
+    def _follow_class(self, kind: type, is_sent: bool) -> None:
+        module, path = self._read(kind.__module__), kind.__qualname__
+        is_in_text = self._texts.has(module, path) and is_importable(kind)
+        is_sent &= not is_in_text
+        methods = {
+            name: member
+            for name, member in vars(kind).copy().items()
+            if (type(member) is FunctionType or functions_in(member)) and "__annotate" not in name
+        }
+        for name, value in (data_of(kind) | methods).items():
+            if name in methods or not name.endswith("_"):  # An enum keeps its caches under these.
+                self._add(f"{module}.{path}.{name}", value, is_sent)
+        for base in kind.__bases__:
+            self._meet(base, is_sent)
+        if not is_in_text:
+            text = self._texts.latest_definitions.get(path) if module == self._texts.script else ""
+            self._add(f"{module}.{path}()", (text, sorted(methods), kind.__bases__), is_sent=False)
+
+
+def _joined(digests: dict[str, set[str]]) -> Digests:
+    return {name: " ".join(sorted(several)) for name, several in digests.items()}
+
+
+def _imports_in(code: CodeType) -> Iterator[str]:
+    """Yield the modules that a function may import by itself."""
+    module = ""
+    for step in instructions_in(code):
+        if step.opname == "IMPORT_NAME":
+            yield (module := step.argval)
+        elif step.opname == "IMPORT_FROM":
+            yield f"{module}.{step.argval}"
