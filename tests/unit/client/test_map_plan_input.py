@@ -7,7 +7,7 @@ import pytest
 from balancer.client import AsyncClient, Client
 from balancer.errors import HandlerError
 from tests.support.fakes.fake_balancer import balancing, failed, held, silence
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 def blocking(address, payloads, results, **options):
@@ -81,3 +81,22 @@ def test_an_earlier_failure_comes_in_place_of_the_error_of_the_input(run):
 def test_ctrl_c_in_the_input_waits_for_no_result(run):
     with balancing(silence) as up, pytest.raises(KeyboardInterrupt):
         run(up.address, failing_after(3, KeyboardInterrupt()), [])
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_ctrl_c_in_the_input_of_an_async_map_withdraws_its_items(is_async):
+    payloads = failing_after(2, KeyboardInterrupt())
+
+    async def async_payloads():
+        for payload in payloads:
+            yield payload
+
+    async def main():
+        async with AsyncClient(up.address) as client:
+            await client.call("quick")
+            await anext(client.map(async_payloads() if is_async else payloads))
+
+    with balancing(held) as up:
+        with pytest.raises(KeyboardInterrupt):
+            asyncio.run(main())
+        wait_until(lambda: up.withdrawn == [0, 1])
