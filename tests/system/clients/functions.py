@@ -60,6 +60,11 @@ async def subtract(a, b=1):
     return a - b
 
 
+def cite(page, window=None, /, journal=None, *, key=None):
+    ordered = [page, journal, key]  # a local variable with the name of an option is no parameter
+    return ordered
+
+
 class Batch:
     @task(validate=True)
     def batch(self, users: list[User]):
