@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 
 from balancer.system.text.number_format import plural
-from balancer.system.text.run_and_install_commands import PROGRAM
+from balancer.system.text.run_and_install_commands import TO_TYPE
 
 NAMES_MAX = 10
 """How many changed names a message shows."""
@@ -36,7 +36,7 @@ class Comparison:
         return (
             f"{_subject(names)} changed since the journal {self._path} got its "
             f"{plural(results, 'result')}. If the results are still right, keep them: "
-            f"{PROGRAM} journal {shlex.quote(self._path)} --keep. If not, delete the file. "
+            f"{TO_TYPE} journal {shlex.quote(self._path)} --keep. If not, delete the file. "
             f"If such a change never matters, {self._how_to_ignore(names)}"
         )
 
