@@ -12,14 +12,10 @@ MAIN_NAMES = ("__main__", "__mp_main__")
 def is_own(module: str) -> bool:
     """Return True unless the module is of the standard library or of an installed package."""
     path = str(variables_of(sys.modules.get(module)).get("__file__"))
-    return module in MAIN_NAMES or not is_library(str(module), path)
-
-
-def is_library(module: str, path: str) -> bool:
-    """Return True if the module with this file is of the standard library, or is installed."""
-    top = module.partition(".")[0]
+    top = str(module).partition(".")[0]
     is_installed = "/site-packages/" in path or "/dist-packages/" in path
-    return is_installed or top in sys.stdlib_module_names or top == "balancer"
+    is_library = is_installed or top in sys.stdlib_module_names or top == "balancer"
+    return module in MAIN_NAMES or not is_library
 
 
 def variables_of(module: object) -> dict[str, Any]:

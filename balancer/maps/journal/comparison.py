@@ -1,5 +1,6 @@
 """Compare a run with what its journal has stored, and word what has changed."""
 
+import re
 import shlex
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
@@ -22,9 +23,9 @@ class Comparison:
 
     def ignores(self, name: str) -> bool:
         """Return True if ``ignore`` has a name, with or without its module and its brackets."""
-        parts = name.removesuffix("()").split(".")
-        forms = [name, *(".".join(parts[at:]) for at in range(len(parts)))]
-        return any(map(self.ignores_file, forms))
+        parts = name.split(".")
+        forms = [".".join(parts[at:]) for at in range(len(parts))]
+        return any(map(self.ignores_file, forms + [re.split(r"[(\[]", one)[0] for one in forms]))
 
     def changed(self, then: Mapping[str, str], now: Mapping[str, str]) -> list[str]:
         """Return the names that both runs have, with other digests. A new name needs no check,
@@ -46,10 +47,16 @@ class Comparison:
             f"the earlier results. If such a change never matters, {self._how_to_ignore(names)}"
         )
 
-    def about_file(self, path: str) -> str:
+    def about_files(self, paths: list[str]) -> str:
         return (
-            f"the file {path} has changed, so each input with a changed file runs again. If such a "
-            f"change never matters, {self._how_to_ignore([path])}"
+            f"{_subject(paths)} changed, so each input with a changed file runs again. If such a "
+            f"change never matters, {self._how_to_ignore(paths)}"
+        )
+
+    def about_output(self, path: str) -> str:
+        return (
+            f"{path} has changed during several calls, so it counts as their output, and is not "
+            f"compared. If the calls read it, delete the journal {self._path}"
         )
 
     def about_format_1(self, is_same_function: bool) -> str:
@@ -60,7 +67,7 @@ class Comparison:
         return f"the journal {self._path} is from a release that stored no code, {then}"
 
     def _how_to_ignore(self, names: list[str]) -> str:
-        ignore = [*self._ignore, *names[:NAMES_MAX]]
+        ignore = [*self._ignore, *names]
         return f"pass journal=Journal(path, ignore={ignore}), or --ignore to the command map"
 
 

@@ -8,15 +8,25 @@ Each part has a name, which messages show and ``ignore`` takes.
 """
 
 import builtins
+import sys
 from collections import defaultdict, deque
 from collections.abc import Iterator
+from contextlib import suppress
+from enum import Enum
 from functools import partial
+from importlib.util import resolve_name
 from types import CodeType, FunctionType, LazyImportType, MethodType, ModuleType
 from typing import Any
 
 from balancer.maps.journal.digests import is_importable
 from balancer.maps.journal.module_texts import ModuleTexts
-from balancer.maps.journal.variables import Variables, functions_in, lambda_code_of, variables_in
+from balancer.maps.journal.variables import (
+    Variables,
+    functions_in,
+    lambda_code_of,
+    variables_in,
+    with_options,
+)
 from balancer.maps.tracking import Tracking, Workers, numbered
 from balancer.system.own_modules import MAIN_NAMES, variables_of
 from balancer.system.used_names import data_of, globals_in, instructions_in, names_in
@@ -47,7 +57,10 @@ class Fingerprint:
         self.settings = _joined(self._settings)
         of_one_run = self._texts.of_one_run
         sent = {name: one for name, one in workers.settings.items() if id(one) not in of_one_run}
-        self.arguments = bound | sent
+        if type(function := tracking.function) is not partial:
+            sent["self"] = function.__self__ if type(function) is MethodType else function
+        arguments = (with_options(name, value) for name, value in (bound | sent).items())
+        self.arguments = {name: value for one in arguments for name, value in one.items()}
         """The settings in which files are looked for."""
 
     def add_from_input(self, definition: Any) -> Digests:
@@ -68,8 +81,8 @@ class Fingerprint:
         bound: dict[str, Any] = {}
         if type(function) is partial:
             function, bound = function.func, numbered("args", function.args) | function.keywords
-        for name, value in bound.items():  # A time that is passed here is meant to be used.
-            self._settings[name].add(self._variables.digest(value, is_sent=True))
+        for name, value in bound.items():
+            self._add(name, value, is_sent=True, is_argument=True)
         if isinstance(module := getattr(function, "__module__", None), str):
             self._read(module, even_installed=True)  # The user's own package may be installed.
         if type(function) is FunctionType and not is_importable(function):
@@ -95,11 +108,14 @@ class Fingerprint:
                 if issubclass(type(one), FunctionType | type) and not is_main:
                     self._meet(one, is_sent=False)
 
-    def _add(self, name: str, value: Any, is_sent: bool) -> None:
+    def _add(self, name: str, value: Any, is_sent: bool, is_argument: bool = False) -> None:
         """Add a variable. Several may have one name, as after a cell has run twice."""
-        if type(value) is not LazyImportType:
-            digest = self._variables.digest(value, is_sent, self._texts.of_one_run)
-            (self._settings if is_sent else self._code)[name.lstrip(".")].add(digest)
+        # A time that a ``partial`` passes as an argument is meant to be used.
+        skipped = () if is_argument else self._texts.of_one_run
+        for full_name, part in with_options(name.lstrip("."), value).items():
+            if type(part) is not LazyImportType:
+                digest = self._variables.digest(part, is_sent, skipped)
+                (self._settings if is_sent else self._code)[full_name].add(digest)
 
     # --- following functions, classes and modules -------------------------------------------------
 
@@ -137,19 +153,21 @@ class Fingerprint:
             module = self._read(function.__module__)
             is_sent &= not self._texts.has(module, path)
             # The variables of a library's decorator are its own state.
-            inner = {"__wrapped__": vars(function).get("__wrapped__")}
-            for name, value in (variables_in(function) if is_users else inner).items():
+            inner = {name: vars(function).get(name) for name in ("__wrapped__", "registry")}
+            own = variables_in(function) | vars(function) if is_users else inner
+            for name, value in own.items():
                 self._add(f"{module}.{path}.{name}", value, is_sent)
         if not is_users:
             return
         module = self._read(home.get("__name__", "__main__"))
         is_in_text = self._texts.has(module, code.co_qualname) and "<locals>" not in path
-        if not is_in_text:
-            if lambda_code_of(function) is None:
-                self._add(f"{module}.{path}()", code, is_sent=False)
-            for imported in _imports_in(code):
-                self._texts.read(imported)
+        is_sent &= not is_in_text
+        if not is_in_text and lambda_code_of(function) is None:
+            self._add(f"{module}.{path}()", code, is_sent=False)
         attributes = {*names_in(code)}
+        for imported in _imports_in(code, home.get("__package__") or ""):
+            self._texts.read(imported)
+            self._add_attributes(sys.modules.get(imported), attributes)
         for name in sorted(globals_in(code)):
             if name in home:
                 self._add(f"{module}.{name}", home[name], is_sent)
@@ -175,9 +193,11 @@ class Fingerprint:
             for name, member in vars(kind).copy().items()
             if (type(member) is FunctionType or functions_in(member)) and "__annotate" not in name
         }
-        for name, value in (data_of(kind) | methods).items():
-            if name in methods or not name.endswith("_"):  # An enum keeps its caches under these.
-                self._add(f"{module}.{path}.{name}", value, is_sent)
+        data = dict(kind.__members__) if issubclass(kind, Enum) else data_of(kind)
+        for name, field in vars(kind).get("__pydantic_fields__", {}).items():
+            data[name] = field.default
+        for name, value in (data | methods).items():
+            self._add(f"{module}.{path}.{name}", value, is_sent)
         for base in kind.__bases__:
             self._meet(base, is_sent)
         if not is_in_text:
@@ -189,11 +209,12 @@ def _joined(digests: dict[str, set[str]]) -> Digests:
     return {name: " ".join(sorted(several)) for name, several in digests.items()}
 
 
-def _imports_in(code: CodeType) -> Iterator[str]:
-    """Yield the modules that a function may import by itself."""
-    module = ""
-    for step in instructions_in(code):
+def _imports_in(code: CodeType, package: str) -> Iterator[str]:
+    """Yield the modules that a function of this package may import by itself."""
+    steps, module = [one for one in instructions_in(code) if one.opname != "EXTENDED_ARG"], ""
+    for at, step in enumerate(steps):
         if step.opname == "IMPORT_NAME":
-            yield (module := step.argval)
+            with suppress(ImportError):  # A relative import may lead nowhere.
+                yield (module := resolve_name("." * steps[at - 2].argval + step.argval, package))
         elif step.opname == "IMPORT_FROM":
             yield f"{module}.{step.argval}"

@@ -1,52 +1,63 @@
 """The files that an input names, and the stamps by which a journal notices their changes."""
 
+import gc
 import os
+import re
 import stat
 from argparse import Namespace
-from collections.abc import Collection, Iterable, Iterator
-from dataclasses import fields, is_dataclass
+from collections.abc import Iterable
+from functools import lru_cache, partial
+from pathlib import PurePath
 from types import SimpleNamespace
 from typing import Any
 
-DEPTH_MAX = 4
+from balancer.maps.journal.source_text import is_users
+
+DEPTH_MAX = 5
 FEW = 32
-"""In a collection with more items than this, only texts with a dot or a slash are tried. A list of
+"""If a value has more texts than this, only those with a slash or an extension are tried. A list of
 words would otherwise cost a system call for each."""
 PATH_CHARACTERS_MAX = 1024
+_LOOKS_LIKE_PATH = re.compile(r"/|\.\w{1,12}$")
+_NUMBERS = {int, float, bool, type(None)}
 
 Stamps = dict[str, tuple[Any, ...]]
 """The stamp of each path that exists: where it is, and for a regular file its size and time."""
 
 
-def paths_in(value: Any, is_shared: bool = False, depth: int = DEPTH_MAX) -> Iterator[str]:
-    """Yield each text or path in a value that may name a file. If all calls share the value, skip
-    its long collections, because each call would look at all their files."""
-    if isinstance(value, str):
-        if 0 < len(value) < PATH_CHARACTERS_MAX:
-            yield value
-    elif isinstance(value, os.PathLike):
-        yield os.fsdecode(value)
-    elif depth:
-        parts = _parts_of(value)
-        if len(parts) > FEW:
-            parts = () if is_shared else [one for one in parts if _may_hold_a_path(one)]
+def paths_in(value: Any) -> list[str]:
+    """Return each text or path in a value that may name a file."""
+    texts, level, seen = [], [value], set()
+    for _ in range(DEPTH_MAX):
+        parts, level = level, []
         for part in parts:
-            yield from paths_in(part, is_shared, depth - 1)
+            if issubclass(type(part), str | PurePath):
+                texts.append(str(part))
+            elif type(part) not in _NUMBERS and id(part) not in seen:
+                seen.add(id(part))
+                level += _parts_of(part)
+        if not level:
+            break
+    if len(texts) > FEW:
+        texts = [*filter(_LOOKS_LIKE_PATH.search, texts)]
+    return [text for text in texts if 0 < len(text) < PATH_CHARACTERS_MAX]
 
 
-def _parts_of(value: Any) -> Collection[Any]:
-    if isinstance(value, tuple | list | set | frozenset):
-        return value
-    if isinstance(value, dict):
-        return value.values()
-    if is_dataclass(kind := type(value)):
-        return [getattr(value, one.name, None) for one in fields(value)]
-    is_record = issubclass(kind, Namespace | SimpleNamespace) or hasattr(kind, "model_fields")
-    return vars(value).values() if is_record else ()
+def _parts_of(value: Any) -> Iterable[Any]:
+    kind = type(value)
+    if issubclass(kind, tuple | list | set | frozenset):
+        return [*value]
+    if issubclass(kind, dict | frozendict):
+        return [*value.values()]
+    if (kind.__module__, kind.__name__) == ("pandas", "Series"):  # such as a row of ``iterrows``
+        return value.tolist() if value.dtype.kind == "O" else ()
+    is_record = issubclass(kind, partial | Namespace | SimpleNamespace) or _is_users(
+        kind.__module__
+    )
+    return gc.get_referents(value) if is_record and not issubclass(kind, type) else ()
 
 
-def _may_hold_a_path(value: Any) -> bool:
-    return ("." in value or "/" in value) if type(value) is str else type(value) not in (int, float)
+_is_users = lru_cache(1024)(is_users)
 
 
 def stamps_of(paths: Iterable[str], directory: str, way: str) -> Stamps:

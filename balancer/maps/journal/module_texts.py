@@ -8,7 +8,7 @@ from pathlib import Path
 from traceback import walk_stack
 from typing import Any
 
-from balancer.maps.journal.source_text import REST, Text, file_of, is_users, text_of
+from balancer.maps.journal.source_text import REST, Text, file_of, is_standard, is_users, text_of
 from balancer.maps.tracking import Workers
 from balancer.system.own_modules import variables_of
 from balancer.system.process.running_program import script_globals, script_name
@@ -51,7 +51,7 @@ class ModuleTexts:
 
     def read(self, module: str, even_installed: bool = False) -> None:
         """Add a module of the user, its packages, and the user's modules that these import."""
-        is_forced = even_installed and module.partition(".")[0] not in sys.stdlib_module_names
+        is_forced = even_installed and not is_standard(file_of(module))
         waiting = deque([module])
         while waiting:
             name = waiting.popleft()

@@ -29,6 +29,8 @@ from balancer.maps.journal.stored_values import (
 WRITE_WAIT_S = 0.2
 """How long a write waits for a reader. It holds up the map's look-ups, and is soon tried again."""
 LAST_WAIT_S = 60.0
+SHARED_FILES_MAX = 100
+"""The files of a setting that names more are not compared, because each call would look at all."""
 COUNT_BYTES = 6
 NOT_STORED = object()
 _NOTE_WRITTEN_FILES = (
@@ -71,12 +73,12 @@ class OpenJournal:
         self._definitions: list[Any] = []
         self._new_pickler = partial(ValuePickler, meet=self._definitions.append)
         self._stamps_of = _stamper_for(path)
+        arguments = fingerprint.arguments.items()
+        shared = (paths_in(one) for name, one in arguments if not self._comparison.ignores(name))
         self._shared_paths = [
-            found
-            for name, value in fingerprint.arguments.items()
-            if not self._comparison.ignores(name)
-            for found in paths_in(value, is_shared=True)
+            path for one in shared if len(one) <= SHARED_FILES_MAX for path in one
         ]
+        self._has_named_an_output = False
         with explained(path), ExitStack() as stack:
             database.create(path)
             self._database = stack.enter_context(closing(database.connect(path)))
@@ -132,33 +134,38 @@ class OpenJournal:
         result, with its input and its stamps."""
         if key is None or self.is_new:  # No key occurs twice in a run, so save the query.
             return NOT_STORED, False
-        changed = None
+        changed: list[str] = []
         for id_ in self._ids:
             query = "SELECT result, stamps FROM results WHERE key = ?"
             for pickled, stored in self._database.execute(query, [key + id_]).fetchall():
-                if (changed := self._changed_file(stored, stamps)) is None:
+                if not (changed := self._changed_files(stored, stamps)):
                     # If the result cannot be loaded, as when its class is gone, the input runs.
                     result = load(pickled, NOT_STORED)
                     is_shown = id_ == self._ids[0] and key not in self._failed
                     return result, result is not NOT_STORED and is_shown and type(stored) is bytes
-        if changed is not None:
+        if changed:
             if not self.changed_files:
-                say(self._comparison.about_file(changed))
+                say(self._comparison.about_files(changed))
             self.changed_files += 1
         return NOT_STORED, False
 
-    def _changed_file(self, stored: bytes | int, now: Stamps) -> str | None:
-        """Return the first file of an input that has changed since its call, and is no output."""
+    def _changed_files(self, stored: bytes | int, now: Stamps) -> list[str]:
+        """Return the files of an input that have changed since its call, and are compared."""
         if isinstance(stored, int):
             changed = younger(now, stored)
         else:
             changed = differing(unpickled(stored) if stored else {}, now)
+        return [*filter(self._is_compared, changed)]
+
+    def _is_compared(self, path: str) -> bool:
+        if os.path.abspath(path) == self.path or self._comparison.ignores_file(path):
+            return False
         query = "SELECT 1 FROM written_files WHERE path = ? AND sole_writer IS NULL"
-        for path in changed:
-            is_exempt = os.path.abspath(path) == self.path or self._comparison.ignores_file(path)
-            if not (is_exempt or self._database.execute(query, [os.fsencode(path)]).fetchall()):
-                return path
-        return None
+        is_output = bool(self._database.execute(query, [os.fsencode(path)]).fetchall())
+        if is_output and not self._has_named_an_output:
+            self._has_named_an_output = True
+            say(self._comparison.about_output(path))
+        return not is_output
 
     # --- storing ----------------------------------------------------------------------------------
 

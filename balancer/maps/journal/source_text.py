@@ -2,6 +2,7 @@
 
 import ast
 import hashlib
+import os
 import re
 import sys
 from collections.abc import Iterator
@@ -12,11 +13,15 @@ from importlib.util import find_spec, resolve_name
 from pathlib import Path
 from typing import NamedTuple
 
-from balancer.system.own_modules import MAIN_NAMES, is_library, variables_of
+from balancer.system.own_modules import MAIN_NAMES, variables_of
 from balancer.system.used_names import asks_for_name
 
 REST = ""
 """The name of the part of a module that is outside its functions and classes."""
+_STANDARD_FOLDERS = (
+    os.path.dirname(os.__file__),
+    os.path.join(sys.base_exec_prefix, "lib", "python"),
+)
 _DEFINITIONS = ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef
 _MAIN_GUARDS = "__name__ == '__main__'", "'__main__' == __name__"
 _VALUE_OF_ONE_RUN = re.compile(
@@ -131,7 +136,15 @@ def is_users(module: str) -> bool:
     top = module.partition(".")[0]
     file = file_of(top) or file_of(module)
     folder = re.sub(rf"(.*)/{re.escape(top)}[/.].*", r"\1", file)
-    return not (is_library(module, file) or (file and top.lower() in _installed_in(folder)))
+    if not file:
+        return top not in sys.stdlib_module_names
+    is_installed = "-packages/" in file or top == "balancer" or top.lower() in _installed_in(folder)
+    return not (is_installed or is_standard(file))
+
+
+def is_standard(file: str) -> bool:
+    """Return True for a file of the standard library. A user's module may have such a name, too."""
+    return file.startswith(_STANDARD_FOLDERS) and "-packages/" not in file
 
 
 @lru_cache(256)

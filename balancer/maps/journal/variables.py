@@ -11,6 +11,7 @@ import sys
 from argparse import Namespace
 from collections.abc import Callable, Container
 from contextlib import suppress
+from datetime import date, timedelta
 from enum import Enum
 from functools import cache, cached_property, partial
 from inspect import getattr_static
@@ -42,6 +43,7 @@ class Variables:
     def __init__(self, meet: Callable[[Any, bool], None]) -> None:
         """``meet`` gets each function, class and module in a value, and whether that is sent."""
         self.meet = meet
+        self._digests: dict[tuple[int, bool, bool], tuple[str, Any]] = {}
         self.name_of: Callable[[Any], str] = cache(name_of)
         self.is_users = cache(is_users)
         self.names_in_module = cache(_names_in_module)
@@ -50,8 +52,11 @@ class Variables:
         """Return a value's digest, without the objects whose ids are ``skipped``. A library's
         object counts by its type, unless the value is sent: pickling may run a query, or copy a
         model."""
-        digest = digest_of(value, partial(_Pickler, self, is_sent, skipped))
-        return (digest or os.urandom(16)).hex()  # What is unknown counts as changed.
+        if (key := (id(value), is_sent, bool(skipped))) not in self._digests:
+            digest = digest_of(value, partial(_Pickler, self, is_sent, skipped))
+            # What is unknown counts as changed. Keeping the value keeps its id unique.
+            self._digests[key] = (digest or os.urandom(16)).hex(), value
+        return self._digests[key][0]
 
 
 class _Pickler(ValuePickler):
@@ -65,6 +70,8 @@ class _Pickler(ValuePickler):
             return "skipped"
         if kind in PLAIN:
             return None
+        if kind in (set, frozenset) and {*map(type, value)} == {str}:  # quicker than by digests
+            return kind.__name__, sorted(value)
         if issubclass(kind, ModuleType):
             self._of.meet(value, False)
             return str(variables_of(value).get("__name__"))
@@ -89,6 +96,8 @@ class _Pickler(ValuePickler):
         kind = type(value)
         if kind is FunctionType:
             return str, (self._of.name_of(value),), self._parts_of(value)
+        if kind.__name__ == "ndarray" and value.dtype.names:  # The gaps between fields hold noise.
+            return str, (), {name: value[name].copy() for name in value.dtype.names}
         if kind is MappingProxyType:
             return str, (), dict(value)
         if kind.__module__ == "multiprocessing.sharedctypes" and hasattr(kind, "get_obj"):
@@ -106,6 +115,14 @@ class _Pickler(ValuePickler):
         if is_importable(function):
             return None
         return [lambda_code_of(function), variables_in(function)]
+
+
+def with_options(name: str, value: Any) -> dict[str, Any]:
+    """Return a variable by its name. Each option of a command line gets a name of its own, so that
+    ``ignore`` need not hide them all."""
+    if type(value) not in (Namespace, SimpleNamespace):
+        return {name: value}
+    return {name: [*vars(value)]} | {f"{name}[{key}]": one for key, one in vars(value).items()}
 
 
 def lambda_code_of(function: FunctionType) -> Any:
@@ -135,8 +152,8 @@ def functions_in(value: Any) -> list[Any]:
         return [value.func]
     if not callable(value) or issubclass(kind, partial):
         return []
-    inner = getattr_static(value, "__wrapped__", None)
-    return [inner] if type(inner) is FunctionType else []
+    found = (getattr_static(value, name, None) for name in ("__wrapped__", "pyfunc"))
+    return [one for one in found if type(one) is FunctionType]
 
 
 def _is_data(kind: type) -> bool:
@@ -144,7 +161,7 @@ def _is_data(kind: type) -> bool:
     if kind.__module__.partition(".")[0] in _MODULES_OF_DATA:
         return True
     numpy_scalar = variables_of(sys.modules.get("numpy")).get("generic", Namespace)
-    return issubclass(kind, (Enum, Namespace, SimpleNamespace, numpy_scalar))
+    return issubclass(kind, (date, timedelta, Enum, Namespace, SimpleNamespace, numpy_scalar))
 
 
 def _names_in_module(module: str) -> dict[int, str]:

@@ -24,8 +24,11 @@ import fees
 START, LOCK, LOG = time.time(), threading.Lock(), logging.getLogger("jobs")
 LIMIT = {"most": {int(os.environ["MOST"]), "all"}}
 
+class Base:
+    lambda_ = int(os.environ["MOST"])
+
 @dataclass
-class Model:
+class Model(Base):
     weight: int = 5
     tags: set = field(default_factory=set)
     def __post_init__(self):
@@ -47,7 +50,7 @@ def adder(amount):
 
 MODEL, STEPS = Model(), [adder(1), adder(2)]
 
-def work(n):
+def work(n, most=os.environ["MOST"]):
     import later
     return START, LOCK, LOG, LIMIT, MODEL, STEPS, choice, helper(n) * fees.RATE
 
@@ -118,8 +121,16 @@ def test_what_follows_an_edit(outcome, is_cell, old, new, in_module, in_cell):
 
 def test_a_global_that_changes_without_the_text_is_noticed_unless_it_is_ignored(outcome):
     outcome(False)
-    assert outcome(False, most="2") == "refused: jobs.LIMIT has"
-    assert outcome(False, most="2", ignore=["LIMIT"]) == "stored"
+    assert outcome(False, most="2") == "refused: jobs.work.most, jobs.LIMIT, jobs.Base.lambda_ have"
+    assert outcome(False, most="2", ignore=["LIMIT", "work.*", "lambda_"]) == "stored"
+
+
+def test_the_globals_of_a_handler_count_if_the_program_has_imported_it(outcome, monkeypatch):
+    outcome(False)
+    run("cluster.db", [1], workers=Workers({}, ["jobs:work"]))
+    monkeypatch.setattr("fees.RATE", 3)
+    with pytest.raises(JournalError, match=r"^fees\.RATE has changed"):
+        run("cluster.db", [1], workers=Workers({}, ["jobs:work"]))
 
 
 @pytest.mark.parametrize("is_cell", [False, True], ids=["module", "cell"])
@@ -157,6 +168,6 @@ def test_a_library_in_a_target_folder_is_not_the_user_s(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     os.mkdir(tmp_path / "PyGeo-1.0.dist-info")
     (tmp_path / "PyGeo-1.0.dist-info/RECORD").write_text("geo.py,,\n")
-    for name in "geo", "mine":
+    for name in "geo", "mine", "wave":
         (tmp_path / f"{name}.py").touch()
-    assert (is_users("geo"), is_users("mine")) == (False, True)
+    assert [*filter(is_users, ["geo", "mine", "wave", "json", "sys", "pytest"])] == ["mine", "wave"]

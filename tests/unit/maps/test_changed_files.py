@@ -1,17 +1,23 @@
 """An input runs again after its file has changed, unless its own call or the batch changed it."""
 
 from argparse import Namespace
-from dataclasses import make_dataclass
+from contextlib import closing
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 import pytest
 
 from balancer import Journal
-from balancer.maps.tracking import Workers
+from balancer.maps.journal.fingerprint import Fingerprint
+from balancer.maps.journal.open_journal import OpenJournal
+from balancer.maps.tracking import Tracking, Workers
 from tests.unit.maps.runs import run
 
-Job = make_dataclass("Job", ["file"])
+
+@dataclass(slots=True)
+class Job:
+    file: str
 
 
 @pytest.fixture(autouse=True)
@@ -31,7 +37,7 @@ def test_only_the_input_of_a_changed_file_runs_again(path, holding, capsys):
     run(path, inputs)
     Path("b.txt").write_text("22")
     assert run(path, inputs)[1] == inputs[1:]
-    assert "the file b.txt has changed" in capsys.readouterr().err
+    assert "b.txt has changed" in capsys.readouterr().err
     assert run(path, inputs)[1] == []
     Path("a.txt").unlink()
     assert run(Journal(path, ignore=["a.*"]), inputs)[1] == []
@@ -81,7 +87,19 @@ def test_a_call_may_change_its_own_file(path):
     assert run(path, ["a.txt"])[1] == ["a.txt"]
 
 
-def test_a_file_that_two_calls_change_is_an_output(path):
+def test_a_file_that_two_calls_change_is_an_output(path, capsys):
     inputs = [("a.txt", 1), ("a.txt", 2)]
     run(path, inputs, lambda given: append(given[0]))
     assert run(path, inputs)[1] == []
+    assert capsys.readouterr().err.count("a.txt has changed during several calls") == 1
+
+
+def test_one_change_while_two_calls_wait_makes_no_output(path):
+    tracking, inputs = Tracking(path, False, None, "work", None, None), [("a.txt", 1), ("a.txt", 2)]
+    with closing(OpenJournal(Journal(path), Fingerprint(tracking))) as journal:
+        entries = [journal.look_up((given,), given)[0] for given in inputs]
+        append("a.txt")
+        assert all(journal.add_result(entry, "stored") for entry in entries)
+    assert run(path, inputs)[1] == []
+    append("a.txt")
+    assert run(path, inputs)[1] == inputs
