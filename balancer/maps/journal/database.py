@@ -132,24 +132,32 @@ def run_for(database: sqlite3.Connection, statement: str, rows: list[Any]) -> No
         database.execute(statement.format(places), [*chain(*part)])
 
 
-@contextmanager
-def explained(path: str) -> Iterator[None]:
-    """Raise the errors of SQLite and of the file system as JournalError."""
-    try:
-        yield
-    except JournalError:
-        raise
-    except (sqlite3.Error, OSError) as error:
-        match getattr(error, "sqlite_errorname", ""):
-            case "SQLITE_BUSY":
-                text = f"another program, such as a viewer, has locked the journal {path}: close it"
-                raise Blocked(text) from error
-            case "SQLITE_NOTADB":
-                text = f"{path} is no journal: name another file"
-            case "SQLITE_FULL":
-                text = f"the disk is full, so the journal {path} cannot grow: free some space"
-            case "SQLITE_READONLY_DBMOVED":
-                text = f"the journal {path} was deleted or moved while its map ran"
-            case _:
-                text = f"cannot use the journal {path}: {getattr(error, 'strerror', error)}"
-        raise JournalError(text) from error
+class Explained:
+    """A context that raises the errors of SQLite and of the file system as JournalError. It is a
+    class, because a generator would slow down each look-up."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, sqlite3.Error | OSError) and not isinstance(error, JournalError):
+            raise _explanation(error, self._path) from error
+
+
+def _explanation(error: Exception, path: str) -> JournalError:
+    match getattr(error, "sqlite_errorname", ""):
+        case "SQLITE_BUSY":
+            text = f"another program, such as a viewer, has locked the journal {path}: close it"
+            return Blocked(text)
+        case "SQLITE_NOTADB":
+            text = f"{path} is no journal: name another file"
+        case "SQLITE_FULL":
+            text = f"the disk is full, so the journal {path} cannot grow: free some space"
+        case "SQLITE_READONLY_DBMOVED":
+            text = f"the journal {path} was deleted or moved while its map ran"
+        case _:
+            text = f"cannot use the journal {path}: {getattr(error, 'strerror', error)}"
+    return JournalError(text)

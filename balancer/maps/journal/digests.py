@@ -22,8 +22,8 @@ PROTOCOL = 5
 GROWTH_MAX = 100
 """How many times larger a large pickle may get by repeating the parts that a value shares."""
 LARGE_BYTES = 4_000_000
-_SCALARS = frozenset({str, bytes, int, float, bool, type(None)})
-PLAIN = _SCALARS | {tuple, list, dict}
+SCALARS = frozenset({str, bytes, int, float, bool, type(None)})
+PLAIN = SCALARS | {tuple, list, dict}
 _BEHAVIOUR = attrgetter("co_code", "co_consts", "co_names", "co_varnames", "co_flags")
 
 
@@ -48,7 +48,7 @@ class ValuePickler(pickle.Pickler):
             return None
         # The order of a set differs between processes. But its items cannot be sorted by their
         # digests if they lead back to it.
-        if kind in (set, frozenset) and (self.fast or _SCALARS.issuperset(map(type, value))):
+        if kind in (set, frozenset) and (self.fast or SCALARS.issuperset(map(type, value))):
             return self._digest((kind, sorted(map(self._digest, value))))
         if kind is FunctionType:
             self._meet(value)
@@ -74,13 +74,14 @@ NewPickler = Callable[[Any], ValuePickler]
 
 def digest_of(value: Any, new_pickler: NewPickler = ValuePickler) -> bytes | None:
     """Return the digest of a value, or None if it cannot be pickled."""
-    with suppress(Exception):  # Pickling runs the user's code, which may raise anything.
+    try:
         try:
             # Without its memo, a pickle does not depend on which equal parts are the same object.
             return _Hasher(value, new_pickler).digest(has_memo=False)
         except ValueError, RecursionError:  # The value has a cycle, or shares too much.
             return _Hasher(value, new_pickler).digest(has_memo=True)
-    return None
+    except Exception:  # Pickling runs the user's code, which may raise anything.
+        return None
 
 
 class _Hasher:

@@ -27,11 +27,13 @@ Stamps = dict[str, tuple[Any, ...]]
 
 def paths_in(value: Any) -> list[str]:
     """Return each text or path in a value that may name a file."""
+    if type(value) in _NUMBERS:
+        return []
     texts, level, seen = [], [value], set()
     for _ in range(DEPTH_MAX):
         parts, level = level, []
         for part in parts:
-            if issubclass(type(part), str | PurePath):
+            if issubclass(type(part), (str, PurePath)):
                 texts.append(str(part))
             elif type(part) not in _NUMBERS and id(part) not in seen:
                 seen.add(id(part))

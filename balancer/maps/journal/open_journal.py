@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from balancer.maps.journal import database, run_lock
 from balancer.maps.journal.comparison import Comparison
-from balancer.maps.journal.database import Blocked, explained, run_for, transaction
+from balancer.maps.journal.database import Blocked, Explained, run_for, transaction
 from balancer.maps.journal.digests import ValuePickler, digest_of
 from balancer.maps.journal.fingerprint import Fingerprint
 from balancer.maps.journal.input_files import Stamps, differing, paths_in, stamps_of, younger
@@ -22,6 +22,7 @@ from balancer.maps.journal.stored_values import (
     dump_briefly,
     load,
     pickle_of,
+    pickled_data,
     undump,
     unpickled,
 )
@@ -79,7 +80,8 @@ class OpenJournal:
             path for one in shared if len(one) <= SHARED_FILES_MAX for path in one
         ]
         self._has_named_an_output = False
-        with explained(path), ExitStack() as stack:
+        self._explained = Explained(path)
+        with self._explained, ExitStack() as stack:
             database.create(path)
             self._database = stack.enter_context(closing(database.connect(path)))
             stack.enter_context(run_lock.locked(path))
@@ -103,7 +105,7 @@ class OpenJournal:
         input as a reader of the journal gets it."""
         paths = [*self._shared_paths, *paths_in(given)]
         stamps = self._stamps_of(paths)
-        with explained(self.path):
+        with self._explained:
             key = self._key_of(arguments)
             result, is_complete = self._find(key, stamps)
         if is_complete:
@@ -174,7 +176,7 @@ class OpenJournal:
         stamps = self._stamps_of(entry.paths)  # only now, because a call may change its own files
         row = None
         if entry.key and (pickled := pickle_of(result)):
-            stored = pickle_of(stamps) if stamps else b""
+            stored = pickled_data(stamps) if stamps else b""
             row = entry.key + self._ids[0], pickled, entry.dumped, stored
         self._outcomes.append(_Outcome(entry.key, row, None, _written_files(entry, stamps)))
         return row is not None
@@ -205,13 +207,13 @@ class OpenJournal:
 
     def write_after_close(self) -> None:
         """Store the results of calls that have outlasted their map."""
-        with explained(self.path), closing(database.connect(self.path)) as connection:
+        with self._explained, closing(database.connect(self.path)) as connection:
             self._write(connection, database.BUSY_WAIT_S)
 
     def _write(self, connection: sqlite3.Connection, wait_s: float) -> None:
         if not self._outcomes:
             return
-        with explained(self.path), transaction(connection, wait_s):
+        with self._explained, transaction(connection, wait_s):
             outcomes = [self._outcomes.popleft() for _ in range(len(self._outcomes))]
             results = [one.result for one in outcomes if one.result]
             failures = [one.failure for one in outcomes if one.failure]

@@ -9,9 +9,9 @@ from typing import Any
 from balancer.maps.journal.database import (
     INPUT_KEY,
     SETTINGS_ID,
+    Explained,
     JournalError,
     connect,
-    explained,
     format_of,
 )
 from balancer.maps.journal.stored_values import undump, unpickled
@@ -96,6 +96,6 @@ class Journal:
     @contextmanager
     def _opened(self, begin: str = "BEGIN") -> Iterator[tuple[sqlite3.Connection, int]]:
         """Yield the file within a transaction, and its format."""
-        with explained(self.path), closing(connect(self.path)) as database, database:
+        with Explained(self.path), closing(connect(self.path)) as database, database:
             database.execute(begin)
             yield database, format_of(database, self.path)

@@ -8,12 +8,13 @@ import io
 import pickle
 import pkgutil
 import reprlib
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 import balancer
-from balancer.maps.journal.digests import PROTOCOL, TooLarge
+from balancer.maps.journal.digests import PROTOCOL, SCALARS, TooLarge
 
 RESULT_BYTES_MAX = 990_000_000
 """A row of SQLite may have 1 GB, and also holds the input and its files' stamps."""
@@ -54,6 +55,8 @@ _SHORT = _ShortRepr(maxlevel=2, maxstring=200, maxother=200)
 
 def pickle_of(value: Any, bytes_max: int = RESULT_BYTES_MAX) -> bytes:
     """Return the pickle of a value, or no bytes if it has none within the limit."""
+    if type(value) in SCALARS and sys.getsizeof(value) < bytes_max // 4:  # This is much quicker.
+        return pickled_data(value)
     file = _LimitedFile()
     file.bytes_max = bytes_max
     try:
@@ -61,6 +64,11 @@ def pickle_of(value: Any, bytes_max: int = RESULT_BYTES_MAX) -> bytes:
     except Exception:  # Pickling runs the user's code, which may raise anything.
         return b""
     return file.getvalue()
+
+
+def pickled_data(value: Any) -> bytes:
+    """Return the pickle of a value that has only Python's own types."""
+    return pickle.dumps(value, PROTOCOL)
 
 
 def load(pickled: bytes, default: Any) -> Any:
@@ -77,7 +85,7 @@ def unpickled(pickled: bytes) -> Any:
 def dump(value: Any) -> bytes:
     """Dump a failed input or its error, which share a row."""
     pair = _text_of(value, repr), pickle_of(value, RESULT_BYTES_MAX // 2)
-    return pickle.dumps(pair, PROTOCOL)
+    return pickled_data(pair)
 
 
 def dump_briefly(given: Any) -> tuple[bytes, bool]:
@@ -85,7 +93,7 @@ def dump_briefly(given: Any) -> tuple[bytes, bool]:
     pickled = pickle_of(given, INPUT_BYTES_MAX)
     # The ``repr`` of a small table takes longer than a short call.
     text = f"<{type(given).__name__}>" if pickled else _text_of(given, _SHORT.repr)
-    return pickle.dumps((text, pickled), PROTOCOL), bool(pickled)
+    return pickled_data((text, pickled)), bool(pickled)
 
 
 def undump(dumped: bytes, from_text: Callable[[str], Any] = str) -> Any:
