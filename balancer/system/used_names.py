@@ -3,8 +3,9 @@
 import ast
 import dis
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import lru_cache
-from types import CodeType
+from types import CodeType, FunctionType
 from typing import Any, cast
 
 
@@ -13,6 +14,17 @@ def data_of(kind: type) -> dict[str, Any]:
     Python keeps there."""
     found = [one for one in [*vars(kind).items()] if not one[0].startswith(("__", "_abc_"))]
     return {name: value for name, value in found if not hasattr(type(value), "__get__")}
+
+
+def variables_in(function: FunctionType) -> dict[str, Any]:
+    """Return the defaults of a function and the variables of its closure, by name."""
+    code = function.__code__
+    parameters = reversed(code.co_varnames[: code.co_argcount])
+    found = dict(zip(parameters, reversed(function.__defaults__ or ()), strict=False))
+    for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+        with suppress(ValueError):  # It has no value yet.
+            found[name] = cell.cell_contents
+    return found | (function.__kwdefaults__ or {})
 
 
 def instructions_in(code: CodeType) -> Iterator[dis.Instruction]:

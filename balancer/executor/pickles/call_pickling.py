@@ -13,6 +13,7 @@ asked for.
 """
 
 import ast
+import os
 import sys
 from collections.abc import Iterator
 from copy import copy
@@ -22,9 +23,9 @@ from typing import Any
 
 from balancer.executor.channel import Message
 from balancer.executor.pickles import pickling
-from balancer.executor.pickles.call_references import Imports, References
+from balancer.executor.pickles.call_references import Imports, References, ScriptValues
 from balancer.executor.pickles.initializer_globals import InitializerGlobals
-from balancer.executor.pickles.loaded_calls import second
+from balancer.executor.pickles.loaded_calls import first, second
 from balancer.executor.pickles.name_or_value import Sender
 from balancer.executor.pickles.pickled_calls import MapFunction, PickledCall, kept, map_function
 from balancer.executor.pickles.pickling import (
@@ -35,6 +36,8 @@ from balancer.executor.pickles.pickling import (
     message_of,
     parts_of,
 )
+from balancer.executor.pickles.script_globals import ScriptGlobals
+from balancer.executor.pickles.script_text import Script
 from balancer.system.own_modules import MAIN_NAMES
 from balancer.system.process.supported_python import assumption
 from balancer.system.used_names import asks_for_name
@@ -66,8 +69,9 @@ class CallSender(Sender):
         """
         super().__init__(joblib, is_remote=is_remote)
         self._inherited: dict[str, Any] = {}
-        self._script: dict[str, str] = {}
-        """The data with which ``spawn.prepare`` imports the user's script; empty if it must not."""
+        self.script = Script({})
+        """The main module that a worker imports at its start."""
+        self.script_globals: ScriptGlobals | None = None
         self._below_guard: set[str] = set()
         self.hint = ""
         """Advice to add to the error message if a worker cannot start."""
@@ -76,12 +80,11 @@ class CallSender(Sender):
             self._inherited = {n: v for n, v in main.items() if issubclass(type(v), kinds)}
         else:
             self._read_script()
-        if unrepeatable and self._keeps_above_guard(unrepeatable):
-            self._script = {}
         is_notebook = _is_marimo_notebook() and has_cloudpickle()
-        self.imports = {} if self.is_for_joblib or is_notebook else self._script
-        """What ``spawn.prepare`` needs to give a worker the main module."""
-        self._initial = InitializerGlobals(initializer if has_cloudpickle() else None)
+        is_unrepeatable = unrepeatable and self._keeps_above_guard(unrepeatable)
+        if self.is_for_joblib or is_notebook or is_unrepeatable:
+            self.script, self.script_globals = Script({}), None
+        self.initial = InitializerGlobals(initializer if has_cloudpickle() else None)
         self._modules = Imports()
         self._latest_arguments: dict[int, Any] = {}
         """The latest call's arguments by their ids, if that call was large and had to wait."""
@@ -94,17 +97,20 @@ class CallSender(Sender):
             return
         try:
             with open(sys.modules["__main__"].__file__ or "", "rb") as file:
-                tree = ast.parse(file.read())
+                tree = ast.parse(text := file.read())
         except (OSError, AttributeError, SyntaxError, ValueError) as error:
             is_missing = isinstance(error, OSError) and "init_main_from_path" in found
-            self._script = {} if is_missing else found
+            self.script = Script({} if is_missing else found)
             return
         bindings = set(_bindings(tree, False))
         above = {name for name, is_below, _ in bindings if not is_below}
         self._below_guard = {name for name, *how in bindings if all(how) or name not in above}
         has_guard = asks_for_name(tree)
-        self._script = found if has_guard or not has_cloudpickle() else {}
-        if self._script and not has_guard:
+        if has_guard or not has_cloudpickle():
+            path = found.get("init_main_from_path") or os.path.abspath(file.name)
+            self.script = Script(found, path, text)
+            self.script_globals = ScriptGlobals(tree)
+        if self.script.imports and not has_guard:
             self.hint = ": put what the script does under  if __name__ == '__main__':"
 
     def _keeps_above_guard(self, kinds: tuple[type, ...]) -> bool:
@@ -113,26 +119,30 @@ class CallSender(Sender):
 
     def is_known(self, definition: Any) -> bool:
         name = definition.__qualname__.partition(".")[0]
-        if self.imports:
+        if self.script.imports:
             return name not in self._below_guard
         return self._inherited.get(name, self) is vars(sys.modules["__main__"]).get(name)
 
     def take_function(self, function: Any) -> MapFunction:
         """Pickle the function of a ``map``."""
-        references = References(self._modules, None, self.is_remote)
-        references.objects, references.unlisted = [], self._initial.mutable
-        message = message_of(self.pickled((function, references.objects), references))
+        references = References(self._modules, None, self)
+        references.objects, references.unlisted = [], self.initial.mutable
+        # The objects come last, because pickling the rest fills their list.
+        value = Deferred(first, function, ScriptValues(references)), references.objects
+        message = message_of(self.pickled(value, references))
         is_stateless = issubclass(type(function), pickling.DEFINITIONS)
         is_kept = (references.is_by_value or is_stateless) and not references.handles
         objects = [function, *references.objects]
         places = {id(one): place for place, one in enumerate(objects)}
-        return MapFunction(message, is_kept, self, objects, places, references.handles)
+        taken = MapFunction(message, is_kept, self, objects, places, references.handles)
+        taken.is_by_value = references.is_by_value
+        return taken
 
     def take_call(self, job: Any, calls_ahead: int) -> PickledCall:
         """Pickle a function with its arguments. ``calls_ahead`` is 0 if the call need not wait."""
         function = map_function.get()
         function = function if function and function.sender is self else None
-        references = References(self._modules, function, self.is_remote)
+        references = References(self._modules, function, self)
         value, latest, arguments = job, self._latest_arguments, (*job[1], *job[2].values())
         if latest:
             # Put repeated arguments first, so that their part of the pickle has the same bytes.
@@ -145,7 +155,7 @@ class CallSender(Sender):
 
     def pickled(self, value: Any, references: Any = None) -> Parts:
         cloudpickle = sys.modules.get("cloudpickle")
-        may_go_by_name = not self.imports and not self.is_for_joblib
+        may_go_by_name = not self.script.imports and not self.is_for_joblib
         if cloudpickle and may_go_by_name and cloudpickle.list_registry_pickle_by_value():
             return parts_of(partial(self.by_value, references), value)
         return super().pickled(value, references)
@@ -154,8 +164,8 @@ class CallSender(Sender):
         if references is None:
             return CallPickler(file, take_buffer, self, None)
         references.begin_by_value()
-        kind = WatchingPickler if self._initial.mutable else CallPickler
-        pickler = kind(file, take_buffer, self, self._initial)
+        kind = WatchingPickler if self.initial.mutable else CallPickler
+        pickler = kind(file, take_buffer, self, self.initial)
         pickler.references = references
         return pickler
 

@@ -27,6 +27,8 @@ COPIED_BYTES_MAX = 32 * 1024 * 1024
 class MapFunction:
     """The function of a ``map``, as it was when ``map`` was called."""
 
+    is_by_value = False
+
     def __init__(
         self,
         message: Message,
@@ -39,8 +41,8 @@ class MapFunction:
     ) -> None:
         self.message = message
         self.is_kept = is_kept
-        """True if a worker loads it once. One that can be imported but has a state, such as a bound
-        method, is loaded for each call, as in ProcessPoolExecutor."""
+        """True if a worker loads it once, and copies only its bound objects for each call. One that
+        can be imported but has a state is loaded for each call, as in ProcessPoolExecutor."""
         self.sender = sender
         self.objects = objects
         """The function, and the objects in its pickle that equal only themselves. An argument that

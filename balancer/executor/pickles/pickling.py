@@ -27,8 +27,9 @@ from types import (
 from typing import Any
 
 from balancer.executor.channel import SMALL_BYTES, Message, SharedFile
-from balancer.system.own_modules import MAIN_NAMES
+from balancer.system.own_modules import MAIN_NAMES, is_own
 from balancer.system.process.supported_python import assumption
+from balancer.system.used_names import globals_in, variables_in
 lazy from balancer.system.text.run_and_install_commands import how_to_install
 
 with assumption("multiprocessing has no ForkingPickler with a table of its reducers") as check:
@@ -125,17 +126,29 @@ class Deferred:
 
 
 class _Hasher(pickle.Pickler):
+    with_globals = False
+
     def reducer_override(self, value: Any) -> Any:
+        if type(value) is FunctionType and is_own(value.__module__):
+            # A notebook's cells can make several functions of one name.
+            variables = variables_in(value) if "<" in value.__qualname__ else {}
+            names = sorted(globals_in(value.__code__)) if self.with_globals else ()
+            if not has_name(value):
+                variables |= {name: value.__globals__.get(name) for name in names}
+            return str, (hash(value.__code__),), variables
         if value is not str and issubclass(type(value), (*DEFINITIONS, ModuleType)):
             return str, (value.__name__,)
         return NotImplemented
 
 
-def digest(value: Any) -> bytes:
-    """Return a hash of a value's content, or no bytes if the value cannot be pickled."""
+def digest(value: Any, with_globals: bool = False) -> bytes:
+    """Return a hash of a value's content within this process, or no bytes if the value cannot be
+    pickled. ``with_globals`` includes the globals of its functions that cannot be imported."""
     content = sha256()
     with suppress(Exception):
-        _Hasher(SimpleNamespace(write=content.update), PROTOCOL).dump(value)
+        hasher = _Hasher(SimpleNamespace(write=content.update), PROTOCOL)
+        hasher.with_globals = with_globals
+        hasher.dump(value)
         return content.digest()
     return b""
 

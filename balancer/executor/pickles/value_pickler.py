@@ -13,13 +13,13 @@ from typing import Any, ForwardRef, TypeAliasType, TypeVar
 import cloudpickle
 
 from balancer.executor.pickles import pickling, worker_globals
-from balancer.executor.pickles.initializer_globals import run_lazy_imports
 from balancer.executor.pickles.pickling import (
     DEFINITIONS,
     CachedFunction,
     Deferred,
     has_name,
 )
+from balancer.executor.pickles.used_globals import run_lazy_imports
 from balancer.system.own_modules import MAIN_NAMES
 
 Reduced = tuple[Any, ...]

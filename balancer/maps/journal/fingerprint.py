@@ -20,16 +20,10 @@ from typing import Any
 
 from balancer.maps.journal.digests import is_importable
 from balancer.maps.journal.module_texts import ModuleTexts
-from balancer.maps.journal.variables import (
-    Variables,
-    functions_in,
-    lambda_code_of,
-    variables_in,
-    with_options,
-)
+from balancer.maps.journal.variables import Variables, functions_in, lambda_code_of, with_options
 from balancer.maps.tracking import Tracking, Workers, numbered
 from balancer.system.own_modules import MAIN_NAMES, variables_of
-from balancer.system.used_names import data_of, globals_in, instructions_in, names_in
+from balancer.system.used_names import data_of, globals_in, instructions_in, names_in, variables_in
 
 Digests = dict[str, str]
 """A digest for each name."""

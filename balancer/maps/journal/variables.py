@@ -28,6 +28,7 @@ from balancer.maps.journal.digests import (
 )
 from balancer.maps.journal.source_text import is_users
 from balancer.system.own_modules import variables_of
+from balancer.system.used_names import variables_in
 
 _MODULES_OF_DATA = {
     *("array", "builtins", "collections", "datetime", "decimal", "fractions", "functools"),
@@ -128,17 +129,6 @@ def with_options(name: str, value: Any) -> dict[str, Any]:
 def lambda_code_of(function: FunctionType) -> Any:
     """Return the code of a lambda, which has no name to stand for it, or else None."""
     return function.__code__ if function.__code__.co_name == "<lambda>" else None
-
-
-def variables_in(function: FunctionType) -> dict[str, Any]:
-    """Return the defaults of a function and the variables of its closure, by name."""
-    code = function.__code__
-    parameters = reversed(code.co_varnames[: code.co_argcount])
-    found = dict(zip(parameters, reversed(function.__defaults__ or ()), strict=False))
-    for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-        with suppress(ValueError):  # It has no value yet.
-            found[name] = cell.cell_contents
-    return found | (function.__kwdefaults__ or {})
 
 
 def functions_in(value: Any) -> list[Any]:

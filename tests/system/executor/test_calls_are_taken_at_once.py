@@ -63,25 +63,20 @@ def test_waiting_calls_with_a_pipe_hold_no_descriptors(executor, release):
 
 
 class Counted:
-    """Counts how often it is pickled, and how often a process has loaded one."""
+    """Counts how often a process pickles it."""
 
-    dumps = loads = 0
+    dumps = 0
 
     def __reduce__(self):
         Counted.dumps += 1
-        return _load_counted, ()
-
-
-def _load_counted():
-    Counted.loads += 1
-    return Counted()
+        return Counted, ()
 
 
 @pytest.mark.parametrize("options", [{}, {"chunksize": 3}, {"buffersize": 2}], ids=str)
 def test_a_map_sends_its_function_once(executor, options):
     held, before = Counted(), Counted.dumps
-    loads = set(executor.map(lambda _: held and Counted.loads, range(20), **options))
-    assert (Counted.dumps - before, len(loads)) == (1, 1)
+    assert all(executor.map(lambda _: bool(held), range(20), **options))
+    assert Counted.dumps - before == 1
 
 
 def test_a_worker_forgets_the_function_of_an_ended_map(executor):

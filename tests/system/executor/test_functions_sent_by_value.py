@@ -51,7 +51,7 @@ with Executor(1, context, initializer=prepare) as executor:
     assert run(lambda: (fibonacci.cache_info().currsize, fibonacci(20))) == (21, 6765)
     by_name = run(Settings().scaled)
     assert run(lambda: limit) == 20
-    assert run(Settings().scaled) == run(lambda: Settings().scaled()) == by_name
+    assert (run(lambda: Settings().scaled()), run(Settings().scaled)) == (80, by_name)
     assert type(run(Settings)) is Settings and Settings.rate == 1
     assert Settings.scaled.__globals__ is globals()
 

@@ -5,7 +5,7 @@ from textwrap import dedent, indent
 
 import pytest
 
-from balancer.executor.pickles.worker_globals import BOTH, HELD, SAME_NUMBERS
+from balancer.executor.pickles.worker_globals import BOTH, HELD, NOT_SENT, REFERRED, SAME_NUMBERS
 from tests.system.executor.scripts import output_of
 
 START = """
@@ -332,3 +332,134 @@ def test_a_method_of_the_initializers_object_sees_the_programs_later_value(tmp_p
     """
     body = "for limit in (1, 2):\n    run(lambda: model.predict())"
     assert results_and_warnings(tmp_path, top, body, has_guard=False) == (["1", "2"], [])
+
+
+def test_each_call_of_a_map_has_its_own_bound_objects_and_shares_the_globals(tmp_path):
+    top = """
+        from functools import partial
+        class Node: ...
+        nodes, loads = [Node()], []
+        def add(seen, node, n):
+            seen.append(n), loads.append(n)
+            return seen, len(loads), node is nodes[0]
+        def counter(total=0):
+            def count(n):
+                nonlocal total
+                total += n
+                return total
+            return count
+    """
+    body = """
+        for function in partial(add, [0], nodes[0]), counter():
+            print([*executor.map(function, [1, 2])], flush=True)
+    """
+    lines = ["[([0, 1], 1, True), ([0, 2], 2, True)]", "[1, 2]"]
+    assert results_and_warnings(tmp_path, top, body, has_guard=False) == (lines, ["loads"])
+
+
+SHOP = """
+import sqlite3, types
+RATE, PRICES, options, cache, model = 1, {"tea": 1}, types.SimpleNamespace(fee=0), {}, None
+database = log = sqlite3.connect(":memory:")
+class Shop:
+    currency = "EUR"
+    @property
+    def label(self):
+        return self.currency
+class Branch(Shop): ...
+STEPS = [lambda: RATE]
+def price():
+    return STEPS[0]() * PRICES["tea"] + options.fee
+def configure(rate):
+    global RATE
+    RATE = rate
+def calls():
+    global model
+    model = model or []
+    model.append(cache.setdefault(len(cache), 0))
+    return len(model), len(cache), database.execute("SELECT 1").fetchone()[0]
+def write(is_used):
+    return is_used and log.execute("SELECT 1")
+"""
+
+
+def test_the_scripts_code_sees_the_programs_values_only_within_a_lambdas_call(tmp_path):
+    body = """
+        for change in range(3):
+            configure(10 + change)
+            PRICES.update(tea=2)
+            options.fee = 3
+            run(lambda: price())
+        run(price)
+        run(lambda: Branch().label)
+        Branch.currency = "CHF"
+        run(lambda: Branch().label)
+        print(*executor.map(lambda shop: shop.label, [Shop(), Branch(), Branch()]), flush=True)
+        run(getattr, Branch, "currency")
+    """
+    lines = ["23", "25", "27", "1", "EUR", "CHF", "EUR CHF CHF", "EUR"]
+    assert results_and_warnings(tmp_path, SHOP, body) == (lines, [])
+
+
+def test_the_scripts_code_keeps_its_caches_and_refuses_what_cannot_be_sent(tmp_path):
+    body = """
+        database.execute("SELECT 2")
+        log = sqlite3.connect(":memory:")
+        run(calls)
+        for _ in range(2):
+            run(lambda: calls())
+        run(lambda: write(False))
+        run(lambda: write(True))
+    """
+    lines = ["(1, 1, 1)", "(2, 2, 1)", "(3, 3, 1)", "False", NOT_SENT.format("log")]
+    assert results_and_warnings(tmp_path, SHOP, body) == (lines, [])
+
+
+@pytest.mark.parametrize("has_guard", [True, False])
+def test_a_call_sees_one_object_where_the_initializer_keeps_a_reference(tmp_path, has_guard):
+    top = """
+        import types
+        root, options = types.SimpleNamespace(step=lambda: 1), {"labels": [], "limit": 1}
+        def load():
+            global kept
+            kept = root, options["labels"]
+    """
+    body = """
+        kept = None
+        run(lambda: (kept[0] is root, kept[1] is options["labels"]))
+        options["limit"], root.step = 2, lambda: 2
+        run(lambda: options["limit"])
+        run(lambda: root.step())
+    """
+    lines = ["(True, True)", "2", REFERRED.format("root")]
+    assert results_and_warnings(tmp_path, top, body, has_guard=has_guard) == (lines, [])
+
+
+def test_a_function_that_is_replaced_on_an_object_that_the_initializer_read(tmp_path):
+    top = """
+        class Settings: ...
+        def adder(amount): return lambda: amount
+        settings = Settings()
+        settings.step = adder(1)
+        def load(): return settings.step
+    """
+    body = "for n in 1, 2:\n    run(lambda: settings.step())\n    settings.step = adder(2)"
+    assert results_and_warnings(tmp_path, top, body, has_guard=False) == (["1", "2"], [])
+
+
+@pytest.mark.parametrize("method", ["spawn", "forkserver"])
+@pytest.mark.parametrize("start", [["job.py"], ["-m", "job"]], ids=["path", "module"])
+def test_a_replacement_worker_imports_the_script_as_it_was(tmp_path, method, start):
+    script = f"""
+        import balancer, multiprocessing, os, pathlib
+        RATE = 1
+        def rate(): return RATE
+        if __name__ == "__main__":
+            with balancer.Executor(1, multiprocessing.get_context("{method}")) as executor:
+                print(executor.submit(rate).result())
+                pathlib.Path(__file__).write_text("def rate(): return 'edited'")
+                executor.submit(os._exit, 1).exception()
+                RATE = 2
+                print(executor.submit(rate).result(), executor.submit(lambda: rate()).result())
+    """
+    assert output_of(tmp_path, {"job.py": script}, *start) == "1\n1 2\n"
