@@ -131,13 +131,15 @@ class _Hasher(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if type(value) is FunctionType and is_own(value.__module__):
             # A notebook's cells can make several functions of one name.
-            variables = variables_in(value) if "<" in value.__qualname__ else {}
+            variables = variables_in(value) if "<" in value.__code__.co_qualname else {}
             names = sorted(globals_in(value.__code__)) if self.with_globals else ()
             if not has_name(value):
                 variables |= {name: value.__globals__.get(name) for name in names}
             return str, (hash(value.__code__),), variables
+        if issubclass(type(value), CachedFunction):
+            return str, (), [value.__wrapped__]
         if value is not str and issubclass(type(value), (*DEFINITIONS, ModuleType)):
-            return str, (value.__name__,)
+            return str, (id(value) if issubclass(type(value), type) else value.__name__,)
         return NotImplemented
 
 

@@ -3,12 +3,14 @@
 So an edit for the next run reaches no replacement worker, and a Dask machine needs no such file.
 """
 
+import linecache
 import sys
 from contextlib import suppress
 from importlib import import_module
 from importlib.abc import SourceLoader
 from importlib.machinery import ModuleSpec
-from importlib.util import module_from_spec
+from importlib.util import decode_source, module_from_spec
+from io import StringIO
 from multiprocessing import current_process, spawn
 from typing import Any, NamedTuple
 
@@ -68,4 +70,7 @@ def _run_as_main(script: Script) -> None:
         # import the script by name or by path.
         main.__spec__ = None
     sys.modules.update(dict.fromkeys(MAIN_NAMES, main))
+    # Tracebacks must show this text, too. An entry without a time is never read again.
+    lines = StringIO(decode_source(script.text)).readlines()
+    linecache.cache[script.path] = len(script.text), None, lines, script.path
     loader.exec_module(main)

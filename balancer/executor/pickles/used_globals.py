@@ -37,8 +37,8 @@ class UsedGlobals:
         self.before: dict[Key, Any] = {}
         """The globals that it uses, with their present values."""
         self.definitions: set[str] = set()
-        """The top-level names of the functions and classes that it reaches."""
-        self._stored_by_code: set[Key] = set()
+        """The top-level names of the functions that it reaches."""
+        self.stored_by_code: set[Key] = set()
         self._followed: set[int] = set()
         self._follows_contents = follows_contents
         for value in values:
@@ -74,7 +74,6 @@ class UsedGlobals:
                     self._follow(part)
         elif is_own(value.__module__):
             self.homes[value] = vars(value)
-            self.definitions.add(value.__qualname__.partition(".")[0])
             self.before |= {(value, name): one for name, one in data_of(value).items()}
             for member in *value.__bases__, *vars(value).values():
                 self._follow(member)
@@ -90,7 +89,7 @@ class UsedGlobals:
             run_lazy_imports(function)
             for step in steps_on_globals(function.__code__):
                 if step.opname == "STORE_GLOBAL":
-                    self._stored_by_code.add((module, step.argval))
+                    self.stored_by_code.add((module, step.argval))
                 if step.argval in home:
                     self.before[module, step.argval] = home[step.argval]
                     self._follow(home[step.argval])

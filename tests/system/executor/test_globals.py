@@ -415,6 +415,34 @@ def test_the_scripts_code_keeps_its_caches_and_refuses_what_cannot_be_sent(tmp_p
     assert results_and_warnings(tmp_path, SHOP, body) == (lines, [])
 
 
+def test_the_scripts_code_keeps_its_own_objects_while_the_program_has_not_changed_them(tmp_path):
+    top = """
+        import os, random
+        class Sampler:
+            def __init__(self):
+                self.chance = random.Random()
+        SAMPLER, ROWS, PID, TABLE = Sampler(), [], os.getpid(), {}
+        def draw():
+            ROWS.append(SAMPLER.chance.random())
+            return len(set(ROWS)), PID == os.getpid()
+        def size():
+            return len(TABLE)
+        def load():
+            global SAMPLER
+            SAMPLER = Sampler()
+    """
+    body = """
+        ROWS.clear(), vars(SAMPLER), PID
+        for _ in range(2):
+            run(lambda: draw())
+        for count in 3, 3000:
+            TABLE.update(dict.fromkeys(range(count)))
+            run(lambda: size())
+    """
+    lines = ["(1, True)", "(2, True)", "3", NOT_SENT.format("TABLE")]
+    assert results_and_warnings(tmp_path, top, body) == (lines, [])
+
+
 @pytest.mark.parametrize("has_guard", [True, False])
 def test_a_call_sees_one_object_where_the_initializer_keeps_a_reference(tmp_path, has_guard):
     top = """
@@ -429,9 +457,11 @@ def test_a_call_sees_one_object_where_the_initializer_keeps_a_reference(tmp_path
         run(lambda: (kept[0] is root, kept[1] is options["labels"]))
         options["limit"], root.step = 2, lambda: 2
         run(lambda: options["limit"])
+        run(lambda: kept and root.step())
         run(lambda: root.step())
     """
-    lines = ["(True, True)", "2", REFERRED.format("root")]
+    refusal = REFERRED.format("root")
+    lines = ["(True, True)", "2", refusal, refusal if has_guard else "2"]
     assert results_and_warnings(tmp_path, top, body, has_guard=has_guard) == (lines, [])
 
 
