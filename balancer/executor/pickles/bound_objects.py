@@ -15,7 +15,7 @@ from balancer.executor.pickles.name_or_value import Sender
 from balancer.executor.pickles.pickling import (
     DEFINITIONS,
     equals_only_itself,
-    loads,
+    loads_sharing,
     message_of,
     parts_of,
 )
@@ -24,8 +24,6 @@ from balancer.executor.pickles.value_pickler import ValuePickler
 from balancer.system.used_names import instructions_in, variables_in
 
 _CONSTANTS = {NoneType, bool, int, float, complex, str, bytes, range, PosixPath}
-_loading: list[Any] = []
-"""What the copy that is being loaded shares with its original."""
 
 
 class BoundObjects:
@@ -34,6 +32,8 @@ class BoundObjects:
     def __init__(self, objects: list[Any], global_values: Iterable[Any]) -> None:
         self._objects, self._global_values = objects, [*global_values]
         self._shared: list[Any] = []
+        """What a copy shares with its original."""
+        self._places: dict[int, int] = {}
         self._copied: dict[int, Any] = {}
         self._message = None
         if not self._is_constant(objects[0], depth=4):
@@ -44,11 +44,7 @@ class BoundObjects:
         """Return one call's look-up of the objects by their place."""
         if self._message is None:
             return self._objects.__getitem__
-        _loading[:] = self._shared
-        try:
-            _, copies = loads(self._message)
-        finally:
-            _loading.clear()
+        _, copies = loads_sharing(self._message, self._shared)
         return lambda place: copies.get(place, self._objects[place])
 
     def _is_constant(self, value: Any, depth: int) -> bool:
@@ -83,18 +79,14 @@ class BoundObjects:
 
     def _new_pickler(self, file: Any, take_buffer: Any) -> ValuePickler:
         pickler = ValuePickler(file, take_buffer, Sender())
-        pickler.references = self
+        pickler.references, pickler.persistent_id = self, self._place_of
         return pickler
 
     def reduce(self, value: Any, _: Any) -> Any:
         """Return how to pickle a value, or None for the usual way."""
-        if value is _shared_at:
-            return value.__name__
         if value is self:
             places = enumerate(self._objects)
             return dict, ({place: one for place, one in places if id(one) in self._copied},)
-        if self._is_shared(value):
-            return _shared_at, (self._share(value),)
         self._copied[id(value)] = value
         if type(value) is not FunctionType:
             return None
@@ -104,11 +96,19 @@ class BoundObjects:
             with suppress(ValueError):  # It has no value yet.
                 variables[place] = cell.cell_contents
         state = variables, value.__defaults__, value.__kwdefaults__, vars(value)
-        return _unbound, (self._share(value),), state, None, None, _bind
+        self._share(make := partial(_unbound, value))
+        return make, (), state, None, None, _bind
 
-    def _share(self, value: Any) -> int:
+    def _place_of(self, value: Any) -> int | None:
+        if type(value) in _CONSTANTS:
+            return None
+        if id(value) not in self._places and self._is_shared(value):
+            self._share(value)
+        return self._places.get(id(value))
+
+    def _share(self, value: Any) -> None:
+        self._places[id(value)] = len(self._shared)
         self._shared.append(value)
-        return len(self._shared) - 1
 
 
 def _is_local(value: Any) -> bool:
@@ -121,12 +121,7 @@ def _assigns_variables(function: FunctionType) -> bool:
     return any(step.argval in code.co_freevars for step in steps)
 
 
-def _shared_at(place: int) -> Any:
-    return _loading[place]
-
-
-def _unbound(place: int) -> FunctionType:
-    old = _loading[place]
+def _unbound(old: FunctionType) -> FunctionType:
     cells = tuple(CellType() for _ in old.__closure__ or ())
     function = FunctionType(old.__code__, old.__globals__, old.__name__, None, cells)
     function.__qualname__, function.__doc__ = old.__qualname__, old.__doc__

@@ -23,9 +23,9 @@ from typing import Any
 
 from balancer.executor.channel import Message
 from balancer.executor.pickles import pickling
-from balancer.executor.pickles.call_references import Imports, References, ScriptValues
+from balancer.executor.pickles.call_references import Imports, References, with_script_values
 from balancer.executor.pickles.initializer_globals import InitializerGlobals
-from balancer.executor.pickles.loaded_calls import first, second
+from balancer.executor.pickles.loaded_calls import second
 from balancer.executor.pickles.name_or_value import Sender
 from balancer.executor.pickles.pickled_calls import MapFunction, PickledCall, kept, map_function
 from balancer.executor.pickles.pickling import (
@@ -128,7 +128,7 @@ class CallSender(Sender):
         references = References(self._modules, None, self)
         references.objects, references.unlisted = [], self.initial.mutable
         # The objects come last, because pickling the rest fills their list.
-        value = Deferred(first, function, ScriptValues(references)), references.objects
+        value = with_script_values(function, references), references.objects
         message = message_of(self.pickled(value, references))
         is_stateless = issubclass(type(function), pickling.DEFINITIONS)
         is_kept = (references.is_by_value or is_stateless) and not references.handles

@@ -87,9 +87,5 @@ def handle_at(place: int) -> Any:
     return _loading._handles[place]
 
 
-def first(value: Any, _: Any) -> Any:
-    return value
-
-
 def second(_: Any, value: Any) -> Any:
     return value

@@ -115,6 +115,14 @@ def loads(message: Message) -> Any:
     return pickle.loads(pickled, buffers=buffers)  # noqa: S301
 
 
+def loads_sharing(message: Message, shared: Sequence[Any]) -> Any:
+    """Load a pickle whose persistent ids are places in a list of objects."""
+    pickled, *buffers = [message] if isinstance(message, bytes) else message.parts()
+    unpickler = pickle.Unpickler(BytesIO(pickled), buffers=buffers)  # noqa: S301
+    unpickler.persistent_load = shared.__getitem__  # type: ignore[method-assign]
+    return unpickler.load()
+
+
 class Deferred:
     """A function call that is made on unpickling. Its result takes the place of this object."""
 

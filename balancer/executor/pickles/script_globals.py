@@ -69,15 +69,14 @@ class ScriptGlobals:
         found: dict[Any, dict[str, Any]] = defaultdict(dict)
         for (owner, name), is_assigned_by_call in keys.items():
             outline, is_whole = outline_of(value := variables_of_owner(owner)[name])
+            change = initial.change_by_outline((owner, name), value, outline)
             if is_whole:
-                found[owner][name] = value, outline
+                found[owner][name] = value, outline, change
             elif not is_assigned_by_call:  # Otherwise the worker loads its own, as a model.
                 is_new = owner == "__main__" and name in self._assigned_in_main
-                found[owner][name] = Withheld(NOT_SENT.format(name)), None if is_new else outline
-        return [
-            Deferred(ArrivedInScript, owner, sent, initial.assigned_among(owner, sent))
-            for owner, sent in found.items()
-        ]
+                withheld = Withheld(NOT_SENT.format(name))
+                found[owner][name] = withheld, None if is_new else outline, change
+        return [Deferred(ArrivedInScript, owner, sent) for owner, sent in found.items()]
 
 
 def _assigned_in(node: ast.AST, is_main_block: bool) -> Iterator[str]:

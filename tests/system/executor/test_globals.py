@@ -493,3 +493,34 @@ def test_a_replacement_worker_imports_the_script_as_it_was(tmp_path, method, sta
                 print(executor.submit(rate).result(), executor.submit(lambda: rate()).result())
     """
     assert output_of(tmp_path, {"job.py": script}, *start) == "1\n1 2\n"
+
+
+def test_a_script_s_map_pickles_its_lambda_once_and_its_executor_keeps_no_closure(tmp_path):
+    top = """
+        import gc, weakref
+        class Counted:
+            def __reduce__(self):
+                print("pickled", flush=True)
+                return Counted, ()
+        def holding(held):
+            return lambda _: bool(held)
+    """
+    body = """
+        reference = weakref.ref(held := Counted())
+        print(*executor.map(holding(held), range(3)), flush=True)
+        run(holding(held), 0)
+        del held
+        executor.shutdown()
+        gc.collect()
+        print(reference())
+    """
+    lines, _ = results_and_warnings(tmp_path, top, body)
+    # The worker pickles it once more, for the copies of the map's calls.
+    assert lines == ["pickled", "pickled", "True True True", "pickled", "True", "None"]
+
+
+def test_two_names_of_an_object_to_which_the_initializer_refers_give_no_two_objects(tmp_path):
+    top = "alias = table = {}\ndef load():\n    global holder\n    holder = [table]"
+    body = "run(lambda: alias is table)\nrun(lambda: holder[0] is table is alias)"
+    lines = ["True", HELD.format("table")]
+    assert results_and_warnings(tmp_path, top, body, has_guard=False) == (lines, [])

@@ -14,9 +14,7 @@ from tests.system.executor.generated import notebooks
 from tests.system.executor.generated.cells import direct_outcomes, draw
 from tests.system.executor.scripts import output_of
 
-REFUSAL = (
-    r"RuntimeError: (both )?the Executor's initializer .*(changed|a reference to) the global '\w+'"
-)
+REFUSAL = r"RuntimeError: (both )?the Executor's initializer .* the global '\w+'"
 ROOT = Path(__file__).parents[4]
 
 
