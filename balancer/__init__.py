@@ -46,7 +46,7 @@ lazy from balancer.worker.task import task
 
 # Increase the version for each release: pip does not replace a package by one with the same
 # version.
-__version__ = "0.74.0"
+__version__ = "0.75.0"
 
 __all__ = [
     "AsyncClient",

@@ -119,6 +119,7 @@ class Server:
         self._endpoint_slots = EndpointSlots(self._transport)
         self._monitoring = Monitoring(
             self._transport.request_name,
+            self._transport.frontend.failed,
             method_and_path=self._transport.frontend.recent.method_and_path if config.app else None,
             find_worker=self._dispatcher.pools.find,
             is_endpoint=lambda slot: slot in self._endpoint_slots.addresses,
@@ -284,6 +285,9 @@ class Server:
                 now = time.monotonic()
                 traces = self._monitoring.trace(self._dispatcher, command, now, time.time())
                 self._launcher.send({"op": "trace", "id": command["id"], "requests": traces})
+            case "failed":
+                piece = self._transport.frontend.failed.piece(command["request"], command["offset"])
+                self._launcher.send({"op": "failed", "id": command["id"], "found": piece})
             case "in_use":
                 used = self._endpoint_slots.addresses_in_use()
                 self._launcher.send({"op": "in_use", "round": command["round"], "addresses": used})

@@ -11,6 +11,7 @@ from time import monotonic
 from balancer.protocol.control.balancer_protocol import Ready, RestartRequest
 from balancer.protocol.net.log_throttle import LogThrottle
 from balancer.protocol.vocabulary import Batching, Reason
+from balancer.router.clients.failed_requests import CRASH
 from balancer.router.core import actions as act
 from balancer.router.core import events as ev
 from balancer.router.core.dispatcher import Dispatcher
@@ -150,7 +151,9 @@ class WorkerChanges:
         worker = self._dispatcher.pools.find(event.worker)
         holders = worker.at_work() if worker is not None else []
         assignments = [one.assignment for one in holders if has_begun(one, event)]
-        names = self._monitoring.names([id for one in assignments if one for id in one.requests])
+        requests = [id for one in assignments if one for id in one.requests]
+        self._monitoring.keep_failed(requests, CRASH, event.worker.slot)
+        names = self._monitoring.names(requests)
         self._launcher.send(
             {
                 "op": "lost",

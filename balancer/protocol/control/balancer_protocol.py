@@ -230,6 +230,15 @@ class TraceQuery(TypedDict):
     id: int
 
 
+class FailedQuery(TypedDict):
+    """Asks the balancer for a piece of a failed request. It answers with ``Failed``."""
+
+    op: Literal["failed"]
+    request: str
+    offset: int
+    id: int
+
+
 class InUseQuery(TypedDict):
     """Asks the balancer which workers at endpoints it still uses. It answers with an ``InUse`` that
     has the same ``round``. The question comes from the process that runs workers on Dask, which
@@ -468,6 +477,13 @@ class Traces(TypedDict):
     """The traces, as ``trace --json`` prints them."""
 
 
+class Failed(TypedDict):
+    op: Literal["failed"]
+    id: int
+    found: JsonObject | None
+    """What ``FailedRequests.piece`` returns."""
+
+
 class InUse(TypedDict):
     op: Literal["in_use"]
     round: int
@@ -477,14 +493,14 @@ class InUse(TypedDict):
 
 # --- all messages ---------------------------------------------------------------------------------
 
-Query = StatusQuery | TraceQuery
+Query = StatusQuery | TraceQuery | FailedQuery
 SlotCommand = (
     AddSlot | RetireSlot | VacateSlot | RemoveSlot | SpareSlot | Dial | OverMemory | Exited
 )
 FromDask = InUseQuery | LoadingSlots
 Command = Reconfigure | Watch | DrainApp | Drain | SlotCommand | RestartEndpoints | Query | FromDask
 
-Answer = Status | Traces
+Answer = Status | Traces | Failed
 RestartRequest = KillRequest | ReplaceRequest | RecycleRequest
 WorkerReport = Ready | Disconnected | Lost | RestartRequest
 PassedOn = Bound | AppDrained | WorkerReport | ScaleRequest | Answer | InUse | EndpointsRestarted

@@ -46,8 +46,8 @@ class Header:
     caller_id: str | None = None
     """The caller's own id for the request in logs and traces, such as an HTTP X-Request-Id."""
     begins_stream: bool = False
-    """True if the request asks for a streamed result. The first frame of its message then serves as
-    the stream's id."""
+    """True if the request asks for a streamed result. If the decoder has set it, the first frame
+    of the message serves as the stream's id."""
     exclusive: bool = False
     """True if the request must not run on two workers at the same time."""
     parent: dict[str, str] | None = None

@@ -24,7 +24,7 @@ from typing import Any, cast
 
 from balancer.protocol.default_limits import Limits
 from balancer.protocol.net.delivery import Delivery
-from balancer.protocol.vocabulary import RequestId
+from balancer.protocol.vocabulary import CHUNK_STATUS, RequestId
 from balancer.protocol.wire import client_request
 from balancer.protocol.wire.client_frames import call_id_in, envelope_of
 from balancer.protocol.wire.encoding import LARGE_BYTES, Blob
@@ -32,6 +32,7 @@ from balancer.protocol.wire.request_names import number_in
 from balancer.router.clients import reply_encoding
 from balancer.router.clients.connected_client import ConnectedClient
 from balancer.router.clients.control_messages import ControlMessages
+from balancer.router.clients.failed_requests import FailedRequests
 from balancer.router.clients.graceful_close import deliver_replies
 from balancer.router.clients.open_requests import ClientRequest, once_id_digest
 from balancer.router.clients.recent_requests import RecentRequests
@@ -101,6 +102,7 @@ class Frontend:
         its next request first. A method would add a call to every request."""
 
         self.recent = RecentRequests(self.open_requests)
+        self.failed = FailedRequests(self.open_requests, request_name)
         self.control = ControlMessages(cluster_run_id, self.open_requests, boot, is_ready, has_name)
         self._refusal_log = RefusalLog(log_refusal)
         self.router: Router = Router(
@@ -248,6 +250,8 @@ class Frontend:
 
     def refuse(self, action: act.Refuse) -> None:
         """End a request with an error reply."""
+        if action.tried:
+            self.failed.hold(action.request)
         request = self.open_requests.pop(action.request)
         client, envelope, header, _ = request
         name = self._name_for(action.request, header)
@@ -260,6 +264,8 @@ class Frontend:
 
     def forget(self, action: act.Forget) -> None:
         """End a request without a reply."""
+        if action.unfinished:
+            self.failed.hold(action.request)
         del self.open_requests[action.request]
 
     def flush(self) -> None:
@@ -268,6 +274,9 @@ class Frontend:
         # may be large.
         while self._answers:
             action = self._answers.popleft()
+            status = action.reply.status
+            if status == CHUNK_STATUS:
+                self.failed.hold(action.request)
             request = self.open_requests.pop(action.request)
             client, envelope, header, _ = request
             slot = action.worker.slot
@@ -275,7 +284,7 @@ class Frontend:
             # the log. So does the first chunk of a stream, whose status is not 200 either. The
             # client needs the name from there, because an error later in the stream does not
             # include it.
-            name = "" if action.reply.status == 200 else self._name_for(action.request, header)
+            name = "" if status == 200 else self._name_for(action.request, header)
             body = reply_encoding.encode_answer(
                 action.reply, slot, action.attempts, action.tried, header.id, action.sticky, name
             )

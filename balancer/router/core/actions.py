@@ -307,3 +307,5 @@ class ReplyDropped(Action):
     worker: WorkerId
     request: RequestId
     started_at: float = field(default=0.0, compare=False)
+    status: int = field(default=0, compare=False)
+    """The reply's status, if the request had ended before."""

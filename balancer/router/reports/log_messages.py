@@ -6,7 +6,7 @@ follow the cluster's events live.
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from balancer.protocol.control.log_events import LogEvent, is_of_request, stop_ran_out_of_time
@@ -206,6 +206,13 @@ def refused(name: str, action: act.Refuse, took_s: float, *, is_logged: bool) ->
     fields = {"event": LogEvent.REFUSED, "request": name, "status": status, "reason": reason}
     fields |= {"attempts": action.attempts, "ms": ms(took_s), "tried": _tried(action.tried)}
     return LogMessage("warning", text, fields, is_logged)
+
+
+def as_kept(message: LogMessage) -> LogMessage:
+    """Mark the message about a request that ``replay`` can run. The launcher adds that command,
+    because only it knows how the user starts this program."""
+    fields = {**message.fields, "is_kept": True}
+    return replace(message, fields=fields) if "request" in fields else message
 
 
 def dropped(name: str, took_s: float, *, is_cancelled: bool) -> LogMessage:

@@ -19,8 +19,16 @@ from typing import Any
 from balancer.config.cluster import Config
 from balancer.protocol.control.balancer_protocol import Figures, TraceQuery, WorkerActivity
 from balancer.protocol.pool_settings import APP_ROUTE
-from balancer.protocol.vocabulary import STATUS, Reason, RequestId, WorkerId
+from balancer.protocol.vocabulary import (
+    STATUS,
+    AttemptFailure,
+    Reason,
+    RequestId,
+    WorkerId,
+    WorkerReply,
+)
 from balancer.protocol.wire.request_names import is_called
+from balancer.router.clients.failed_requests import CRASH, EXCEPTION, TIMEOUT, FailedRequests
 from balancer.router.core import actions as act
 from balancer.router.core import events as ev
 from balancer.router.core.dispatcher import Dispatcher
@@ -56,6 +64,7 @@ class Monitoring:
     def __init__(
         self,
         request_name: Callable[[int], str],
+        failed: FailedRequests,
         *,
         method_and_path: Callable[[int], str] | None = None,
         find_worker: Callable[[WorkerId], object] = lambda worker: worker,
@@ -69,6 +78,7 @@ class Monitoring:
         ``is_endpoint`` returns True for the name of a worker that the launcher has not started.
         """
         self._request_name = request_name
+        self._failed = failed
         self._method_and_path = method_and_path
         self._has_lanes = False
         """True once a worker with lanes has been ready. Until then, ``record`` skips the reports on
@@ -152,6 +162,9 @@ class Monitoring:
             messages += self._background_work.messages(event)
         if self._open_streams or (is_rare and type(event) in (ev.ChunkArrived, ev.ChunkAsked)):
             actions = self._streams.join(now, event, actions)
+            for action in actions:
+                if type(action) is act.Answer and action.reply.status == 200:
+                    self._failed.release(action.request)
         uncounted = self._uncounted
         for number, action in enumerate(actions):
             # Almost every action is a plain successful answer, a first attempt or a batch. These
@@ -221,7 +234,10 @@ class Monitoring:
             self._counters.totals["failovers"] += 1
             return []
         self._count_action(now, action)
+        self._keep_if_failed(action)
         messages = self.log.messages(now, action, following)
+        if type(action) is act.Refuse and action.request in self._failed:
+            messages = [*map(log_messages.as_kept, messages)]
         if type(action) is act.Answer:
             if action.reply.status != 200:
                 messages += self._failing_pools.messages(now, action)
@@ -230,6 +246,28 @@ class Monitoring:
         if type(action) is act.Answer or type(action) is act.Refuse or type(action) is act.Forget:
             self._attempts.forget(action.request)
         return messages
+
+    def _keep_if_failed(self, action: act.Action) -> None:
+        match action:
+            case act.AttemptFailed(worker, request, why=AttemptFailure.DIED):
+                self._failed.keep(request, CRASH, worker.slot)
+            case act.AttemptFailed(worker, request, why=AttemptFailure.TIMEOUT):
+                self._failed.keep(request, TIMEOUT, worker.slot)
+            case act.Kill(worker, requests, is_unneeded=False) | act.Cancel(
+                worker, requests, is_unneeded=False
+            ):
+                self.keep_failed(requests, TIMEOUT, worker.slot)
+            case act.Answer(request, worker, WorkerReply(status=500)) | act.ReplyDropped(
+                worker, request, status=500
+            ):
+                self.keep_failed([request], EXCEPTION, worker.slot)
+            case act.Answer(request) | act.Refuse(request) | act.ReplyDropped(_, request):
+                self._failed.release(request)
+
+    def keep_failed(self, requests: Sequence[RequestId], failure: str, slot: str) -> None:
+        """Keep the requests of a worker for ``replay``, also those whose callers have left."""
+        for request in requests:
+            self._failed.keep(self._streams.id_of(request), failure, slot)
 
     def _count_action(self, now: float, action: act.Action) -> None:
         match action:
@@ -363,8 +401,11 @@ class Monitoring:
             found = [*self._traces.named(name), *self._open_trace(dispatcher, name)][-SAME_ID_MAX:]
         else:
             found = self._traces.latest(query["last"], is_troubled=query["troubled"])
-        to_json = self._traces.to_json
-        return [to_json(trace, dispatcher.pools_for(trace.route), now, date_s) for trace in found]
+        return [
+            self._traces.to_json(trace, dispatcher.pools_for(trace.route), now, date_s)
+            | ({"is_kept": True} if trace.request in self._failed else {})
+            for trace in found
+        ]
 
     def _open_trace(self, dispatcher: Dispatcher, name: str) -> Iterator[RequestTrace]:
         """Yield the traces so far of the open streams and requests that have this name."""

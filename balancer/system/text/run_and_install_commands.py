@@ -81,6 +81,14 @@ def _shortest(path: str) -> str:
     )
 
 
+def replay_command(request: str, cluster: str, runtime_dir: str | None) -> str:
+    """Return the shell command that runs a failed request again."""
+    words = ["replay", request.partition("@")[0]]
+    words += [] if cluster == "default" else ["--name", cluster]
+    words += ["--runtime-dir", runtime_dir] if runtime_dir else []
+    return f"{TO_TYPE} {shlex.join(words)}"
+
+
 def manual_page(name: str) -> str:
     """Return the absolute path of a page of the manual, which every installation includes."""
     return os.path.join(_ROOT, "balancer", "docs", name)

@@ -39,7 +39,7 @@ class Contract:
 
     def __init__(self, call: Callable[..., Any], *, is_batch: bool, has_chunks: bool) -> None:
         """Raise UnknownHandler if the function has ``validate=True``, which cannot be applied."""
-        self._call, self._is_batch = call, is_batch
+        self.call, self._is_batch = call, is_batch
         self._check_exact_call = lru_cache(maxsize=64)(partial(check_arguments, call, is_batch))
         self._validate: Callable[[Arguments, bool], Arguments] | None = None
         self._converted: list[Expected] = []
@@ -70,7 +70,7 @@ class Contract:
 
     @cached_property
     def _binding(self) -> Binding:
-        return Binding(self._call, is_batch=self._is_batch)
+        return Binding(self.call, is_batch=self._is_batch)
 
     @cached_property
     def _http(self) -> HttpArguments:
@@ -87,7 +87,7 @@ class Contract:
 
     def taking_requests(self) -> Callable[[Any], Any]:
         """Return a function that takes one request, and calls the user's with its arguments."""
-        call, arguments_from = self._call, self.arguments_from
+        call, arguments_from = self.call, self.arguments_from
         is_direct = self.is_bare or not (self._validate or self._binding.unpacked)
         special = (ExactCall, Outside) if self.is_bare else (ExactCall, Outside, dict)
 

@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 
 import pytest
 
+from balancer.router.clients.failed_requests import FailedRequests
 from balancer.router.core.actions import Answer, Forget, Forward, ForwardBatch, Hedge, Refuse
 from balancer.router.core.dispatcher import Dispatcher
 from balancer.router.reports.monitoring import Monitoring
@@ -29,7 +30,9 @@ class TracedCore(Dispatcher):
 
     def __init__(self, *arguments):
         super().__init__(*arguments)
-        self._monitoring = Monitoring("{:09}".format, find_worker=self.pools.find)
+        self._monitoring = Monitoring(
+            "{:09}".format, FailedRequests({}, str), find_worker=self.pools.find
+        )
         self._sent = defaultdict(set)
 
     def step(self, event, now):

@@ -6,6 +6,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from balancer.protocol.vocabulary import CHUNK_STATUS, Outcome, WorkerId, WorkerReply
+from balancer.router.clients.failed_requests import FailedRequests
 from balancer.router.core.actions import (
     AttemptFailed,
     Kill,
@@ -39,7 +40,9 @@ def balancer():
     transport.links.open = {}
     transport.links.endpoints.record_problem.return_value = False
     launcher, slots = MagicMock(send=reports.append), EndpointSlots(transport)
-    changes = WorkerChanges(transport, story.core, Monitoring(str), launcher, slots)
+    changes = WorkerChanges(
+        transport, story.core, Monitoring(str, FailedRequests({}, str)), launcher, slots
+    )
     return SimpleNamespace(
         story=story, changes=changes, transport=transport, listeners=listeners, reports=reports
     )

@@ -126,7 +126,7 @@ class Replies:
             id = assignment.requests[place]
             request = self._core.open_requests.get(id)
             if request is None:  # the request has ended meanwhile, for example at its deadline
-                self._core.actions.append(ReplyDropped(worker.id, id, started_at))
+                self._core.actions.append(ReplyDropped(worker.id, id, started_at, reply.status))
             elif reply.outcome is Outcome.ANSWER:
                 self._requests.answer(request, worker.id, reply, started_at)
             elif isinstance(reply, RetryLater) and request.runs.is_tried_by(worker.id):

@@ -14,6 +14,7 @@ from balancer.protocol.vocabulary import (
     WorkerId,
     WorkerReply,
 )
+from balancer.router.clients.failed_requests import FailedRequests
 from balancer.router.core import events as ev
 from balancer.router.core.actions import (
     Action,
@@ -39,7 +40,7 @@ class DatingObserver:
     """Is told of actions without a date, and gives them those that the core would have given."""
 
     def __init__(self, request_name: Callable[[int], str], *, has_access_log: bool = False) -> None:
-        self._monitoring = monitoring = Monitoring(request_name)
+        self._monitoring = monitoring = Monitoring(request_name, FailedRequests({}, str))
         monitoring.configure(Config(access_log=has_access_log))
         self.last_lines, self.names = monitoring.log.last_lines, monitoring.names
         self.snapshot, self.trace = monitoring.snapshot, monitoring.trace

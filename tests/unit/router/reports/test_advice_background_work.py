@@ -2,6 +2,7 @@
 
 from balancer.protocol.default_limits import Limits
 from balancer.protocol.vocabulary import WorkerId
+from balancer.router.clients.failed_requests import FailedRequests
 from balancer.router.core.events import IdleAnswered
 from balancer.router.reports.monitoring import Monitoring
 from tests.support.top.screen import NOW
@@ -9,7 +10,7 @@ from tests.unit.router.reports.watched_core import FIRST, watched_with_range
 
 
 def test_background_work_is_logged_once_for_each_process():
-    monitoring = Monitoring(str)
+    monitoring = Monitoring(str, FailedRequests({}, str))
 
     def lines(incarnation, work):
         messages = monitoring.record(NOW, IdleAnswered(WorkerId("a-1", incarnation), work), [])

@@ -13,6 +13,7 @@ from balancer.protocol.vocabulary import (
     WorkerId,
     WorkerReply,
 )
+from balancer.router.clients.failed_requests import FailedRequests
 from balancer.router.core.actions import Action, Answer, Continue, Forward
 from balancer.router.core.dispatcher import Dispatcher
 from balancer.router.core.events import ChunkAsked, Event, RequestArrived, StreamKept
@@ -29,7 +30,7 @@ class Monitored(Dispatcher):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._monitoring = Monitoring(str, find_worker=self.pools.find)
+        self._monitoring = Monitoring(str, FailedRequests({}, str), find_worker=self.pools.find)
         self._monitoring.configure(Config(access_log=True))
         self._ended: list[str] = []
         self._seen: dict[int, Action] = {}

@@ -14,6 +14,7 @@ from balancer.protocol.vocabulary import (
     WorkerId,
     WorkerReply,
 )
+from balancer.router.clients.failed_requests import FailedRequests
 from balancer.router.core import events as ev
 from balancer.router.core.actions import Action, Forward
 from balancer.router.core.dispatcher import Dispatcher
@@ -32,7 +33,7 @@ class Watched:
         self.lines: list[str] = []
         self.holders: dict[int, WorkerId] = {}
         self.core = Dispatcher(Limits(), ["a"])
-        self.monitoring = Monitoring(str, find_worker=self.core.pools.find)
+        self.monitoring = Monitoring(str, FailedRequests({}, str), find_worker=self.core.pools.find)
         self._lanes = lanes
         self._numbers = count(1)
         self.add(FIRST, is_ours)
