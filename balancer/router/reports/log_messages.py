@@ -198,6 +198,8 @@ def refused(name: str, action: act.Refuse, took_s: float, *, is_logged: bool) ->
     if action.tried:
         count = f"{action.attempts} attempts, ending with " if action.attempts > TRIED_MAX else ""
         text += f", after {count}{_format_attempts(action.tried)}"
+        if (exit := action.tried[-1].exit) is not None and exit.where:
+            text += f" ({exit.how} {printable_line(exit.where)})"
         # If the handler has raised ``Retry`` in the last attempt, add the exception's message. It
         # might otherwise appear nowhere: the worker does not log it, and with --hide-errors no HTTP
         # client sees it.

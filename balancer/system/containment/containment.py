@@ -15,6 +15,7 @@ run its ``finally`` blocks after all.
 """
 
 import sys
+from collections import deque
 from collections.abc import Callable
 
 from balancer.system.containment import marks
@@ -39,6 +40,7 @@ WRITTEN_LINES_MAX = 20_000
 NO_MEMORY_LIMIT = "" if sys.platform == "linux" else "memory_limit needs Linux: it has no effect"
 """The warning to log if ``memory_limit`` is set on a system where memory cannot be measured. It is
 empty on Linux."""
+_shown_c_stacks: deque[list[str]] = deque(maxlen=10)
 _unlogged_warning = [f"warning: {marks.NO_MARK_WARNING}"]
 
 
@@ -61,7 +63,7 @@ class Containment:
         self._mark = handover.mark
         self._leftovers = Leftovers(handover, on_output)
         self._on_output = on_output
-        self._crash_stack = CrashStack()
+        self._crash_stack = CrashStack(_shown_c_stacks)
         self._written: list[str] = []
         self._memory_check: Callable[[set[int]], None] | None = None
 

@@ -6,6 +6,7 @@ that hangs in C code cannot run Python.
 
 import os
 import re
+from collections import deque
 from collections.abc import Sequence
 
 _PACKAGE_DIRECTORY = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
@@ -33,7 +34,13 @@ class CrashStack:
     has crashed may be a child that the handler has forked, and the worker then keeps running.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, shown_c_stacks: deque[list[str]]) -> None:
+        """``shown_c_stacks`` has the latest C stacks that the log has got, also from other workers.
+        A request that crashes several workers would otherwise repeat one for each attempt."""
+        self._shown_c_stacks = shown_c_stacks
+        self._c_frames: list[str] = []
+        """The frames of the C stack that is being read, without their addresses in memory."""
+        self._held_c_frames: list[str] = []
         self._heading: list[str] = []
         """The heading line of the stack that is being read. It is held back until the first frame
         of that stack is logged, so that a stack without such frames leaves no heading in the log.
@@ -48,7 +55,7 @@ class CrashStack:
     def add(self, line: str) -> list[str]:
         """Take the next line that the worker has written, and return the lines to log now."""
         if not line.startswith("  "):
-            return self._begin(line)
+            return self._end_c_stack() + self._begin(line)
         shown = self._shown_of_stack(line)
         if self._is_crashed_thread:
             self.crashed_thread += shown
@@ -66,11 +73,28 @@ class CrashStack:
         self._has_reached_python = False
         return [line] if line and not self._heading else []
 
+    def _add_c_frame(self, line: str) -> list[str]:
+        """Hold a frame back while the stack begins like one that was shown."""
+        frames, held = self._c_frames, self._held_c_frames
+        frames.append(line.partition(" [0x")[0])
+        held.append(line)
+        if any(one[: len(frames)] == frames for one in self._shown_c_stacks):
+            return []
+        self._held_c_frames = []
+        return held
+
+    def _end_c_stack(self) -> list[str]:
+        frames, is_repeated = self._c_frames, bool(self._held_c_frames)
+        self._c_frames, self._held_c_frames = [], []
+        if frames and not is_repeated:
+            self._shown_c_stacks.append(frames)
+        return ["The C stack is the same as in an earlier crash."] if is_repeated else []
+
     def _shown_of_stack(self, line: str) -> list[str]:
         if line.startswith(_C_FRAME):
             # Show the C frames only up to the first one that runs Python code. The frames further
             # out mostly belong to the interpreter, and say less than the Python stack does.
-            shown = [] if self._has_reached_python else [line]
+            shown = [] if self._has_reached_python else self._add_c_frame(line)
             self._has_reached_python |= _C_FUNCTION_THAT_RUNS_PYTHON in line
             return shown
         if self._awaits_crashed_frame:
@@ -114,8 +138,9 @@ def _is_of_this_package(frame: str) -> bool:
 
 
 def place_in(stack: Sequence[str]) -> str:
-    """Return the first named function outside the standard library, as "in f (jobs.py:5)"."""
-    for frame in stack:
+    """Return the first named function of the user's code, as "in f (jobs.py:5)". If that is
+    installed, too, return the first outside the standard library."""
+    for frame in sorted(stack, key=lambda one: "-packages/" in one):
         found = re.match(r'  File "(.*)", line (\d+),? in (\w.*)', frame)
         if found and not _LIBRARY_FRAME.match(frame):
             return f"in {found[3]} ({os.path.basename(found[1])}:{found[2]})"

@@ -71,7 +71,7 @@ def test_a_crash_is_debugged_saved_and_replayed_after_its_repair(
     data, name = bytes(range(256)) * 6000, ("--name", cluster.name)
     request = failure_of(client.function("parse"), data)
     hint = f"replay {request} --name {cluster.name}"
-    cluster.wait_for_log(hint)
+    assert "SIGSEGV in parse (jobs.py:" in cluster.wait_for_log(hint)
     assert hint in command_here("trace", request, *name).stdout
 
     stopped = replay(request, "--pdb", *name, cwd=tmp_path, typed="p len(data)\nq\n")

@@ -1,5 +1,7 @@
 """The stack of a worker is reduced to the frames of the user's code."""
 
+from collections import deque
+
 import pytest
 
 from balancer.system.containment.stacks import CrashStack, own_stack, place_in
@@ -20,7 +22,7 @@ OTHER = "Thread 0x2 [reader] (most recent call first):"
 
 
 def shown_of_crash(*written):
-    stack = CrashStack()
+    stack = CrashStack(deque())
     return [shown for line in written for shown in stack.add(line)]
 
 
@@ -84,7 +86,23 @@ def test_the_c_stack_of_each_crash_ends_where_python_code_runs():
     native = '  Binary file "/lib/libfast.so", at +0x1 [0x2]'
     python = '  Binary file "/bin/python", at _PyEval_EvalFrameDefault+0x3 [0x4]'
     wanted = ["Current thread's C stack trace (most recent call first):", native, python]
-    assert shown_of_crash(*[*wanted, native, python, ""] * 2) == wanted * 2
+    assert shown_of_crash(*wanted, native, python, "") == wanted
+
+
+def test_a_c_stack_is_shown_once_whatever_its_addresses():
+    def written(last, address):
+        frames = (f'  Binary file "/lib/{one}.so", at +0x1 [{address}]' for one in ("libc", last))
+        return ["Current thread's C stack trace (most recent call first):", *frames]
+
+    first, again, other = written("fast", "0x2"), written("fast", "0x3"), written("slow", "0x4")
+    same = "The C stack is the same as in an earlier crash."
+    assert shown_of_crash(*first, "", *again, "", *other, "") == [*first, same, *other]
+
+
+def test_the_place_is_the_user_s_line_that_has_called_an_installed_library():
+    library = '  File "/env/lib/python3.15/site-packages/PIL/Image.py", line 9 in load'
+    assert place_in([CRASHED, library, USERS]) == place_in([USERS]) != ""
+    assert place_in([CRASHED, library]) == "in load (Image.py:9)"
 
 
 @pytest.mark.parametrize(
@@ -101,7 +119,7 @@ def test_the_place_is_the_innermost_named_function_outside_the_standard_library(
 
 
 def test_the_place_of_a_crash_is_in_the_latest_thread_that_has_crashed():
-    stack = CrashStack()
+    stack = CrashStack(deque())
     for line in [CRASHED, NAMESAKE, "", OTHER, NAMESAKE, "", CRASHED, USERS, "", OTHER, NAMESAKE]:
         stack.add(line)
     assert stack.crashed_thread == [USERS]
