@@ -17,6 +17,7 @@ from balancer.system.process.child_process import python
 from balancer.system.process.worker_protocol import JOURNAL_VARIABLE, RECORDS_VARIABLE
 from balancer.system.text.printable_text import quoted
 
+ATTEMPTS_MAX = 10
 _OF_TERMINAL = "TERM", "COLUMNS", "LINES", "NO_COLOR"
 
 
@@ -52,7 +53,7 @@ def replay(argv: Sequence[str], environ: Mapping[str, str]) -> int:
             print(f"saved to {words['save']}")
             return OK
         if saved.handler is None:
-            raise ConfigError("a remote worker has run this request: add --handler MODULE:FUNCTION")
+            raise ConfigError("the cluster does not know this request's handler: add --handler")
         is_trusted = start is not None or "handler" in words
         _run(saved, start, ["--pdb"] * ("pdb" in words) + ["--trusted"] * is_trusted)
     except NotRunning as error:
@@ -77,8 +78,10 @@ def _fetch(name: str, text: str) -> tuple[SavedRequest, dict[str, Any]]:
 
 
 def _piece(name: str, text: str, offset: int) -> dict[str, Any]:
-    reply = ask(name, "failed", request=text, offset=offset)
-    if "error" in reply:
+    for _ in range(ATTEMPTS_MAX):  # A busy balancer may miss the launcher's time limit.
+        if "error" not in (reply := ask(name, "failed", request=text, offset=offset)):
+            break
+    else:
         raise NotKept(reply["error"])
     if reply["found"] is None:
         raise NotKept(

@@ -8,7 +8,6 @@ import inspect
 import os
 import pdb
 import sys
-import traceback
 from bdb import BdbQuit
 from contextlib import closing
 from functools import partial
@@ -16,7 +15,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, INTERRUPTED, OK, fail
+from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, INTERRUPTED, OK
 from balancer.cli.replay.saved_request import SavedRequest, read_file
 from balancer.client.call import PackedRequest
 from balancer.config.config_error_and_checks import ConfigError
@@ -29,6 +28,7 @@ from balancer.system.process.worker_protocol import ONLY_POOL_VARIABLE
 from balancer.system.script_arguments import take_argv
 from balancer.system.text.printable_text import printable_line, quoted
 from balancer.worker.loading.handler_import import UnknownHandler, import_object
+from balancer.worker.logs.exception_text import format_traceback
 
 DAY_S = 24 * 3600
 """The request's time limit, which must outlast a session in the debugger."""
@@ -42,11 +42,11 @@ def main() -> int:
     end = sys.argv.index("--")
     flags, (descriptor, *import_path) = sys.argv[:end], sys.argv[end + 1 :]
     saved = read_file(int(descriptor))
-    handler, debugger = str(saved.handler), pdb.Pdb() if "--pdb" in flags else None
+    handler, debugger = str(saved.handler), pdb.Pdb(nosigint=True) if "--pdb" in flags else None
     sys.path[:0] = import_path
     sys.argv = take_argv() or [handler.partition(":")[0]]
     os.environ.pop(ONLY_POOL_VARIABLE, None)
-    faulthandler.enable()
+    faulthandler.enable(c_stack=False)  # The cluster's log has that, and it would fill the screen.
     try:
         if "--trusted" not in flags:
             _refuse_foreign(handler.partition(":")[0], handler)
@@ -56,13 +56,14 @@ def main() -> int:
             _refuse_foreign(str(getattr(import_object(handler), "__module__", None)), handler)
         return _run(saved, debugger)
     except (ConfigError, UnknownHandler) as error:
-        return fail(str(error), BAD_CONFIGURATION)
+        print(f"error: {error}", file=sys.stderr)
+        return BAD_CONFIGURATION
     except BdbQuit:
         return FAILED
     except (Exception, KeyboardInterrupt) as error:
         frames = getattr(getattr(error, "reply", None), "frames", None)
         if not hasattr(error, "reply"):  # The handler could not load, or Ctrl-C has ended a hang.
-            traceback.print_exc()
+            print(format_traceback(error).rstrip("\n"), file=sys.stderr)
             frames = error.__traceback__
         elif frames is None:
             print(error, file=sys.stderr)
@@ -89,6 +90,7 @@ def _run(saved: SavedRequest, debugger: pdb.Pdb | None) -> int:
     kind = PackedRequest if saved.is_for_python else _FromOutside
     request = kind(saved.payload, DAY_S, once=True, route=saved.route)
     with closing(LocalHandlers(config, ())) as handlers:
+        handlers.request_name = saved.request
         if debugger is not None and saved.failure != EXCEPTION:
             _stop_at_first_line(debugger, handlers.function_for(saved.route))
         if saved.is_stream:

@@ -46,7 +46,7 @@ class SavedRequest(NamedTuple):
             elif (call := read_http_call(self.payload)).media_type == FORM:
                 files = [part.content for part in call.form_parts() if part.is_bytes]
             else:
-                files = [bytes(call.body)]
+                files = [call.content()]
         found = [one for one in files if isinstance(one, bytes)]
         if len(found) != 1:
             raise ConfigError(f"the request has {len(found)} files, not one: leave out --upload")

@@ -45,9 +45,9 @@ class Header:
     begins or controls a streamed result."""
     caller_id: str | None = None
     """The caller's own id for the request in logs and traces, such as an HTTP X-Request-Id."""
-    begins_stream: bool = False
-    """True if the request asks for a streamed result. If the decoder has set it, the first frame
-    of the message serves as the stream's id."""
+    begins_stream: object = False
+    """If the request asks for a streamed result: the stream's id, which is not checked yet, or True
+    if the first frame of the message serves as that id."""
     exclusive: bool = False
     """True if the request must not run on two workers at the same time."""
     parent: dict[str, str] | None = None
@@ -191,7 +191,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         id=_id(fields),
         hello=read_field(fields, "hello", bool, False),
         caller_id=read_field(fields, "caller_id", str, None),
-        begins_stream=fields.get("stream") is True,
+        begins_stream=fields.get("stream") or False,
         exclusive=read_field(fields, "exclusive", bool, False),
         parent=parent_in(fields) if "traceparent" in fields else None,
         outer=_outer(fields),

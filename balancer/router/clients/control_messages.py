@@ -16,7 +16,6 @@ So for an ordinary request, the balancer has only one field to check.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from typing import Any
 
 from balancer.protocol.default_limits import Limits
@@ -68,12 +67,11 @@ class ControlMessages:
     def _handle(
         self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
     ) -> tuple[ev.Event | None, bytes | None]:
-        if hello.header.begins_stream:
+        if hello.header.begins_stream is True:
             return self._begin_stream(request, hello, frames[0], frames[0]), None
         fields = decode_map(frames[-2])
         begun, continued = _stream_id(fields, "stream"), _stream_id(fields, "next")
         if begun is not None:
-            hello = hello._replace(header=replace(hello.header, begins_stream=True))
             return self._begin_stream(request, hello, frames[0], begun), None
         if continued is not None:
             self._open_requests[request] = hello

@@ -59,10 +59,10 @@ class FailedRequests:
         self._held = _Store()
         """The requests that are no longer open, but may still fail. They are not given out."""
 
-    def hold(self, request: RequestId) -> None:
-        """Hold a request that is about to be closed, although its run goes on or is not reported
-        yet: its caller has left, or it has begun a stream."""
-        if (kept := self._of_open(request)) is not None:
+    def hold(self, request: RequestId, closed: ClientRequest) -> None:
+        """Hold a request that is closed, although its run goes on or is not reported yet: its
+        caller has left, or it has begun a stream."""
+        if (kept := self._kept_of(request, closed)) is not None:
             self._held.add(request, kept)
 
     def release(self, request: RequestId) -> None:
@@ -70,7 +70,7 @@ class FailedRequests:
 
     def keep(self, request: RequestId, failure: str, slot: str) -> None:
         """Keep an open or held request that has failed in this slot. Its first failure counts."""
-        kept = self._held.take(request) or self._of_open(request)
+        kept = self._held.take(request) or self._kept_of(request, self._open_requests.get(request))
         if kept is not None and request not in self._crashed:
             facts = {**kept.facts, "failure": failure, "slot": slot}
             store = self._raised if failure == EXCEPTION else self._crashed
@@ -79,11 +79,10 @@ class FailedRequests:
     def __contains__(self, request: object) -> bool:
         return request in self._crashed or request in self._raised
 
-    def _of_open(self, request: RequestId) -> _Kept | None:
-        found = self._open_requests.get(request)
+    def _kept_of(self, request: RequestId, found: ClientRequest | None) -> _Kept | None:
         if found is None or not _may_run_again(header := found.header):
             return None
-        route, is_stream = route_for_worker(header), header.begins_stream
+        route, is_stream = route_for_worker(header), header.hello
         facts = {"route": route, "is_stream": is_stream, "is_for_python": header.raw}
         return _Kept(self._request_name(request), found.payload, facts)
 

@@ -250,9 +250,9 @@ class Frontend:
 
     def refuse(self, action: act.Refuse) -> None:
         """End a request with an error reply."""
-        if action.tried:
-            self.failed.hold(action.request)
         request = self.open_requests.pop(action.request)
+        if action.tried:
+            self.failed.hold(action.request, request)
         client, envelope, header, _ = request
         name = self._name_for(action.request, header)
         body = reply_encoding.encode_refusal(action, header.id, name)
@@ -264,9 +264,9 @@ class Frontend:
 
     def forget(self, action: act.Forget) -> None:
         """End a request without a reply."""
+        request = self.open_requests.pop(action.request)
         if action.unfinished:
-            self.failed.hold(action.request)
-        del self.open_requests[action.request]
+            self.failed.hold(action.request, request)
 
     def flush(self) -> None:
         """Send the results that workers have given since the last call."""
@@ -274,9 +274,6 @@ class Frontend:
         # may be large.
         while self._answers:
             action = self._answers.popleft()
-            status = action.reply.status
-            if status == CHUNK_STATUS:
-                self.failed.hold(action.request)
             request = self.open_requests.pop(action.request)
             client, envelope, header, _ = request
             slot = action.worker.slot
@@ -284,7 +281,9 @@ class Frontend:
             # the log. So does the first chunk of a stream, whose status is not 200 either. The
             # client needs the name from there, because an error later in the stream does not
             # include it.
-            name = "" if status == 200 else self._name_for(action.request, header)
+            name = "" if action.reply.status == 200 else self._name_for(action.request, header)
+            if name and action.reply.status == CHUNK_STATUS:
+                self.failed.hold(action.request, request)
             body = reply_encoding.encode_answer(
                 action.reply, slot, action.attempts, action.tried, header.id, action.sticky, name
             )

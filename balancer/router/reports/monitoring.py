@@ -162,9 +162,8 @@ class Monitoring:
             messages += self._background_work.messages(event)
         if self._open_streams or (is_rare and type(event) in (ev.ChunkArrived, ev.ChunkAsked)):
             actions = self._streams.join(now, event, actions)
-            for action in actions:
-                if type(action) is act.Answer and action.reply.status == 200:
-                    self._failed.release(action.request)
+            if self._streams.ended:
+                self._settle_ended_streams(actions)
         uncounted = self._uncounted
         for number, action in enumerate(actions):
             # Almost every action is a plain successful answer, a first attempt or a batch. These
@@ -247,6 +246,13 @@ class Monitoring:
             self._attempts.forget(action.request)
         return messages
 
+    def _settle_ended_streams(self, actions: Sequence[act.Action]) -> None:
+        for action in actions:
+            if type(action) is not act.Answer or action.reply.status != 200:
+                self._keep_if_failed(action)
+        for request in self._streams.ended:
+            self._failed.release(request)
+
     def _keep_if_failed(self, action: act.Action) -> None:
         match action:
             case act.AttemptFailed(worker, request, why=AttemptFailure.DIED):
@@ -262,7 +268,7 @@ class Monitoring:
             ):
                 self.keep_failed([request], EXCEPTION, worker.slot)
             case act.Answer(request) | act.Refuse(request) | act.ReplyDropped(_, request):
-                self._failed.release(request)
+                self._failed.release(self._streams.id_of(request))
 
     def keep_failed(self, requests: Sequence[RequestId], failure: str, slot: str) -> None:
         """Keep the requests of a worker for ``replay``, also those whose callers have left."""

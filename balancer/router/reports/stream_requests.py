@@ -26,6 +26,7 @@ from balancer.protocol.vocabulary import (
 from balancer.router.core import actions as act
 from balancer.router.core import events as ev
 
+LEFT_MAX = 1000
 _COMPLETE = WorkerReply(Outcome.ANSWER, 200)
 _CLIENT_HAS_LEFT = ev.StreamClosed, ev.ClientGone, ev.RequestArrived, ev.RequestsArrived
 """The events that close a stream because of its client. An arrival does so if it is resent."""
@@ -95,12 +96,16 @@ class StreamRequests:
         self._find_worker = find_worker
         self.by_worker: dict[WorkerId, OpenStream] = {}
         self._by_latest: dict[RequestId, OpenStream] = {}
+        self._left: dict[RequestId, RequestId] = {}
+        """The latest streams that their clients have left, by the request for the running chunk."""
+        self.ended: list[RequestId] = []
+        """The streams whose runs the latest ``join`` has seen end."""
         self._by_key = WeakValueDictionary[tuple[ClientId, StreamId], OpenStream]()
 
     def id_of(self, request: RequestId) -> RequestId:
         """Return the request id to show in logs: for a stream's chunk, that of the whole stream."""
         stream = self._by_latest.get(request)
-        return request if stream is None else stream.first.request
+        return self._left.get(request, request) if stream is None else stream.first.request
 
     def count_awaiting_clients(self) -> int:
         """Return how many open streams wait for their client to ask for the next chunk."""
@@ -112,6 +117,7 @@ class StreamRequests:
         """Return the actions as logs and metrics should see them: without those for the single
         chunks of a stream, and with one action for each stream that ends."""
         joined: list[act.Action] = []
+        self.ended = []
         if type(event) is ev.StreamKept and (
             kept := self._by_key.get((event.client, event.stream))
         ):
@@ -152,6 +158,9 @@ class StreamRequests:
             return replace(failure, exit=action.exit)
         self._remove(stream)
         if isinstance(action, act.Forget):
+            self._left[action.request] = self.ended.pop()  # Its worker goes on with the chunk.
+            if len(self._left) > LEFT_MAX:
+                del self._left[next(iter(self._left))]
             return stream.left(event, is_cancelled=action.is_cancelled)
         stream.tried = (stream.tried + action.tried)[-TRIED_MAX:]
         return stream.refusal(action.reason)
@@ -204,3 +213,4 @@ class StreamRequests:
 
     def _remove(self, stream: OpenStream) -> None:
         del self.by_worker[stream.first.worker], self._by_latest[stream.latest]
+        self.ended.append(stream.first.request)

@@ -19,6 +19,8 @@ _OMITTED_FRAMES = "  ..."
 _C_FRAME = "  Binary file "
 """The start of a frame of the C stack, which faulthandler writes for a crash."""
 _C_FUNCTION_THAT_RUNS_PYTHON = "_PyEval_EvalFrameDefault"
+_OF_INTERPRETER = re.compile(r'  Binary file ".*/(lib)?[Pp]ython[^/]*"')
+_OF_C_LIBRARY = re.compile(r'  Binary file ".*/(?!(lib)?[Pp]ython|libc\.|libsystem)[^/]*"')
 _WORKER_MAIN = '/balancer/worker/__main__.py"'
 _FILE_IN_PACKAGE = re.compile(r'  File ".*/balancer/([\w/]+\.py)"')
 _LIBRARY_FRAME = re.compile(
@@ -76,7 +78,9 @@ class CrashStack:
     def _add_c_frame(self, line: str) -> list[str]:
         """Hold a frame back while the stack begins like one that was shown."""
         frames, held = self._c_frames, self._held_c_frames
-        frames.append(line.partition(" [0x")[0])
+        # How the interpreter has called a library differs between a new worker and a warm one.
+        if not (_OF_INTERPRETER.match(line) and any(map(_OF_C_LIBRARY.match, frames))):
+            frames.append(line.partition(" [0x")[0])
         held.append(line)
         if any(one[: len(frames)] == frames for one in self._shown_c_stacks):
             return []

@@ -30,9 +30,9 @@ def divide(number: int, gate: str = "/"):
 
 
 @task
-def count(number):
+def count(number, gate="/"):
     yield 1
-    yield 12 // number
+    yield divide(number, gate)
 
 
 @task(try_timeout=0.2, retries=0)

@@ -72,7 +72,7 @@ def test_a_crash_is_debugged_saved_and_replayed_after_its_repair(
     request = failure_of(client.function("parse"), data)
     hint = f"replay {request} --name {cluster.name}"
     assert "SIGSEGV in parse (jobs.py:" in cluster.wait_for_log(hint)
-    assert hint in command_here("trace", request, *name).stdout
+    wait_until(lambda: hint in command_here("trace", request, *name).stdout)
 
     stopped = replay(request, "--pdb", *name, cwd=tmp_path, typed="p len(data)\nq\n")
     assert stopped.stderr.startswith("this is a real run")
@@ -107,8 +107,16 @@ def test_a_stream_that_fails_after_its_first_chunk_is_replayed(cluster, client, 
     assert (done.returncode, done.stdout, "ZeroDivisionError" in done.stderr) == (1, "1\n", True)
 
 
+def answer_to(cluster, op, **fields):
+    def answer():
+        reply = ask(cluster.name, op, PATIENCE_S, **fields)
+        return "error" not in reply and reply  # The balancer may be paused.
+
+    return wait_until(answer)
+
+
 def kept(cluster, request):
-    found = ask(cluster.name, "failed", PATIENCE_S, request=request, offset=0)["found"]
+    found = answer_to(cluster, "failed", request=request, offset=0)["found"]
     return found and found["failure"]
 
 
@@ -118,22 +126,28 @@ def test_a_timeout_is_kept_and_a_request_with_once_is_not(cluster, client):
 
 
 @pytest.mark.parametrize(("number", "failure"), [(-1, "crash"), (0, "exception"), (1, None)])
-def test_a_request_whose_caller_has_left_is_kept_if_it_fails(cluster, gate, number, failure):
-    def dropped():
-        return cluster.look()["totals"]["clients_gone"]
+@pytest.mark.parametrize("route", ["divide", "count"])
+def test_a_request_whose_caller_has_left_is_kept_if_it_fails(cluster, gate, route, number, failure):
+    def latest():
+        return answer_to(cluster, "trace", last=1, failed=True)["requests"]
 
-    before = dropped()
+    before = [one["request"] for one in latest()]
     with zmq.Context() as context, context.socket(zmq.REQ) as plain:
         plain.connect(cluster.address)
         payload = {"number": number, "gate": gate.path}
-        plain.send_multipart([msgpack.packb({"route": "divide"}), msgpack.packb(payload)])
-        cluster.wait_for_holder()
-    wait_until(lambda: dropped() > before)
-    [trace] = ask(cluster.name, "trace", PATIENCE_S, last=1, failed=True)["requests"]
+        header = {"route": route, **({"hello": True, "stream": "s"} if route == "count" else {})}
+        plain.send_multipart([msgpack.packb(header), msgpack.packb(payload)])
+        if route == "count":
+            assert plain.poll(PATIENCE_S * 1000)
+            plain.recv()
+            plain.send_multipart([msgpack.packb({"hello": True, "next": "s"}), b"\xc0"])
+        else:
+            cluster.wait_for_holder()
+    [trace] = wait_until(lambda: [one for one in latest() if one["request"] not in before])
     assert (trace["state"], kept(cluster, trace["request"])) == ("gone", None)
     gate.open()
     wait_until_all(cluster, "idle")
-    assert kept(cluster, trace["request"]) == failure
+    wait_until(lambda: kept(cluster, trace["request"]) == failure)
 
 
 def test_the_stored_file_of_format_1_runs(cluster, project):

@@ -49,3 +49,13 @@ def test_a_caller_s_id_names_its_latest_request():
     balancer.fail(1, b"earlier", CRASH)
     found = balancer.failed.piece("order-1", 2)
     assert (found["request"], b64decode(found["piece"])) == ("ab-3@order-1", b"ter")
+
+
+def test_a_held_request_is_given_out_only_after_a_failure_before_its_release():
+    failed = Balancer().failed
+    for number in range(REQUESTS_MAX + 1):
+        failed.hold(number, ClientRequest(None, [], Header(), b"x"))
+    failed.release(1)
+    for number in 0, 1, 2:
+        failed.keep(number, CRASH, "jobs-1")
+    assert [one for one in range(4) if one in failed] == [2]

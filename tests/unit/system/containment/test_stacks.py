@@ -92,7 +92,8 @@ def test_the_c_stack_of_each_crash_ends_where_python_code_runs():
 def test_a_c_stack_is_shown_once_whatever_its_addresses():
     def written(last, address):
         frames = (f'  Binary file "/lib/{one}.so", at +0x1 [{address}]' for one in ("libc", last))
-        return ["Current thread's C stack trace (most recent call first):", *frames]
+        caller = f'  Binary file "/bin/python3.15", at _Py_Call+{address} [{address}]'
+        return ["Current thread's C stack trace (most recent call first):", *frames, caller]
 
     first, again, other = written("fast", "0x2"), written("fast", "0x3"), written("slow", "0x4")
     same = "The C stack is the same as in an earlier crash."
