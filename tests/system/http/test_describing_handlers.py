@@ -11,6 +11,7 @@ import pytest
 
 from balancer.protocol.bodies.http_call import BINARY
 from tests.support.waiting import wait_until
+from tests.support.web.browser import chromium
 from tests.support.web.gateway import Gateway, gateway
 
 ROUTES = """
@@ -122,3 +123,17 @@ def test_a_re_exported_handler_is_described_by_its_running_code(tmp_path: Path) 
         importers = {int(file.name.split("-")[2]) for file in tmp_path.glob("imported-by-*")}
         assert importers
         assert importers.isdisjoint({running.pid(), running.cluster.launcher.pid})
+
+
+def test_the_page_has_the_colours_that_the_browser_prefers(api: Gateway, tmp_path: Path) -> None:
+    # The browser paints the page in the colour "Canvas" of the root element.
+    script = """const root = document.documentElement;
+        root.style.backgroundColor = "Canvas";
+        return [getComputedStyle(root).backgroundColor, getComputedStyle(document.body).color];"""
+    with chromium(tmp_path) as page:
+        for scheme in ("light", "dark"):
+            features = [{"name": "prefers-color-scheme", "value": scheme}]
+            page.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": features})
+            page.open(f"http://{api.host}/")
+            is_dark = [int(re.findall(r"\d+", colour)[0]) < 128 for colour in page.run(script)]
+            assert is_dark == [scheme == "dark", scheme == "light"]
