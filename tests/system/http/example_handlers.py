@@ -2,12 +2,17 @@
 
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
+from enum import Enum
 from typing import Annotated, Literal
 from uuid import UUID
 
 from pydantic import BaseModel, Field, HttpUrl
 
 from balancer import task
+
+
+class Colour(Enum):
+    RED = "red"
 
 
 class Order(BaseModel):
@@ -62,4 +67,24 @@ class Examples:
 
     @task
     def converted(self, size: tuple[int, int], order: Order):
+        return "ran"
+
+    @task
+    def day(self, day: date):
+        return "ran"
+
+    @task
+    def colour(self, colour: Colour):
+        return "ran"
+
+    @task
+    def size(self, size: tuple[int, int]):
+        return "ran"
+
+    @task
+    def crop(self, file: bytes, size: tuple[int, float], colour: Colour):
+        return "ran"
+
+    @task
+    def anything(self, value):
         return "ran"

@@ -12,7 +12,7 @@ from typing import Any
 
 from balancer.web.gateway.api.request_schemas import Schema, as_schema, choices_of
 
-_PLACEHOLDER = "YOUR_"
+PLACEHOLDER = "YOUR_"
 _REPEATED_CHARACTERS_MAX = 400
 """The longest text or list that is written out to reach a minimum length."""
 _TEXTS = {
@@ -35,7 +35,7 @@ _TEXTS = {
 def example_json(schema: Schema, name: str = "json") -> str:
     """Return the text of an example with only the required fields. ``name`` says what the value is,
     and names its placeholder."""
-    placeholder = _PLACEHOLDER + re.sub(r"\W", "_", name).upper()
+    placeholder = PLACEHOLDER + re.sub(r"\W", "_", name).upper()
     for values in (schema.get("examples"), schema.get("enum")):
         if values and isinstance(values, list):
             return json.dumps(values[0])
@@ -44,7 +44,7 @@ def example_json(schema: Schema, name: str = "json") -> str:
     with suppress(TypeError, ValueError, ArithmeticError, AttributeError):
         if "anyOf" in schema:
             examples = [example_json(choice, name) for choice in choices_of(schema)]
-            return min(examples, key=lambda one: _PLACEHOLDER in one)
+            return min(examples, key=lambda one: PLACEHOLDER in one)
         if "properties" in schema:
             fields = (
                 f"{json.dumps(key)}: {example_json(as_schema(field), key)}"
@@ -65,7 +65,7 @@ def example_json(schema: Schema, name: str = "json") -> str:
                 return f"[{_items(schema, name, placeholder)}]"
             case "object":
                 value = example_json(as_schema(schema.get("additionalProperties")), "value")
-                return f'{{"{_PLACEHOLDER}KEY": {value}}}'
+                return f'{{"{PLACEHOLDER}KEY": {value}}}'
     return placeholder
 
 

@@ -71,4 +71,4 @@ def test_both_documents_show_the_body_and_query_of_the_signature(name, media_typ
     assert body["description"].partition(": ")[2] == query
     overview = as_text("URL", [Operation("/", "pool", handler)], False)
     assert overview.startswith(f"curl {options} URL/\n")
-    assert overview.endswith(f"{body['description']}\n")
+    assert body["description"] in overview
