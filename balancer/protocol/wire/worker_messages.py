@@ -356,6 +356,12 @@ def encode_exception(error: str, error_type: str, traceback: str) -> list[bytes]
     return [encode_error(500, error)[0], msgpack.packb(details, unicode_errors="replace")]
 
 
+def encode_not_json(error: str, problem: str) -> list[bytes]:
+    """Encode the reply to an HTTP call whose result JSON cannot represent. ``problem`` may quote
+    the result, so it is kept apart from ``error``, which logs and traces show."""
+    return [encode_error(500, error)[0], msgpack.packb({"not_json": problem})]
+
+
 def encode_retry(error: str, delay_s: float) -> list[bytes]:
     """Encode a worker's reply that asks for a retry after ``delay_s``; 0 means the default."""
     fields = {"status": RETRY_STATUS, "error": error, "retry_after_ms": math.ceil(delay_s * 1000)}

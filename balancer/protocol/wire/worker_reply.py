@@ -58,6 +58,14 @@ class HandlerRaised(WorkerReply):
     traceback: str = ""
 
 
+@record
+class NotJson(WorkerReply):
+    """A worker's reply that JSON cannot represent the result of an HTTP call. Only the caller gets
+    ``problem``, because it may quote the result."""
+
+    problem: str = ""
+
+
 def decode_worker_reply(
     frames: Sequence[Blob], max_body_bytes: int, is_trusted: bool
 ) -> WorkerReply:
@@ -139,7 +147,7 @@ def _fits(reply: WorkerReply, value: Blob, max_body_bytes: int) -> bool:
     A traceback is exempt, because otherwise its reply would count as garbled, and the handler would
     run again on another worker.
     """
-    return len(value) <= max_body_bytes or type(reply) is HandlerRaised
+    return len(value) <= max_body_bytes or type(reply) in (HandlerRaised, NotJson)
 
 
 def decode_took_s(frames: Sequence[Blob]) -> float | None:
@@ -247,6 +255,8 @@ def _read_exception(error: str, value: Blob) -> WorkerReply:
     traceback, keep only the error text: workers of other programs may send anything."""
     try:
         fields = decode_map(value, EXCEPTION_BYTES_MAX)
+        if problem := read_field(fields, "not_json", str, ""):
+            return NotJson(Outcome.ANSWER, 500, error=error, problem=problem)
         error_type = read_field(fields, "error_type", str, "")
         traceback = read_field(fields, "traceback", str, "")
     except WireError:

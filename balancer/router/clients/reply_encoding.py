@@ -18,7 +18,7 @@ from balancer.protocol.vocabulary import (
 )
 from balancer.protocol.wire.client_request import ClientRequestId
 from balancer.protocol.wire.payloads import MARK, OFFER
-from balancer.protocol.wire.worker_reply import HandlerRaised
+from balancer.protocol.wire.worker_reply import HandlerRaised, NotJson
 from balancer.router.core.actions import Refuse
 from balancer.router.core.requests.error_texts import ERRORS, UNREAD_ERROR
 
@@ -52,6 +52,8 @@ def encode_answer(
             fields |= {"reason": Reason.TOO_LARGE.value, "may_have_run": attempts > 1}
         elif isinstance(reply, HandlerRaised):
             fields |= {"error_type": reply.error_type, "traceback": reply.traceback}
+        elif isinstance(reply, NotJson):
+            fields |= {"error": f"{reply.error}: {reply.problem}", "reason": "not_json"}
         elif isinstance(reply, BadRequestReply) and reply.http_status != 400:
             fields["http_status"] = reply.http_status
     fields |= {"worker": worker, "attempts": attempts} | _tried(tried) | _sticky(sticky)

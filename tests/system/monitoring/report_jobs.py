@@ -3,13 +3,15 @@
 import math
 import signal
 
+import msgpack
+
 from balancer import task
 
 
 class Jobs:
     @task
-    def nan(self, request):
-        return {"a private key": math.nan}
+    def tuple_key(self, request):
+        return {("a private key", 1): 1}
 
     @task
     def chunks(self, request):
@@ -26,3 +28,11 @@ class Jobs:
     @task
     def hang(self, request):
         signal.pause()
+
+    @task
+    def number(self, request: str):
+        return {"a private key": [1.5, float(request)]}
+
+    @task
+    def like_nan(self, request):
+        return [msgpack.packb(math.nan)]

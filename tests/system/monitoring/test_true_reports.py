@@ -1,6 +1,7 @@
 """What the log, ``trace`` and an error say is what has happened."""
 
 import json
+import math
 import re
 import signal
 from contextlib import closing, contextmanager
@@ -23,7 +24,7 @@ LINES = {"Accept": "application/x-ndjson"}
 @pytest.mark.parametrize(
     ("path", "value", "headers", "cause"),
     [
-        ("/nan", 1, {}, "as JSON"),
+        ("/tuple_key", 1, {}, "as JSON"),
         ("/chunks", 0, LINES, "as JSON"),
         ("/chunks", 2, LINES, "as JSON"),
         ("/text", 1, {}, "charset"),
@@ -39,6 +40,29 @@ def test_an_answer_that_the_gateway_cannot_send_is_counted_and_logged(path, valu
     assert all(part in line for part in (f"'{path}'", "Jobs-1", "'id-7'", cause))
     assert http.cluster.log().count("was replaced by error 500") == 1
     assert "private" not in http.cluster.log()
+
+
+@pytest.mark.parametrize("options", [(), ("--concurrency", "2")])
+def test_a_result_with_nan_counts_as_one_500_and_has_its_id(options):
+    with gateway(JOBS, "-w1", "--access-log", "--hide-errors", *options, workers=1) as http:
+        answers = [http.post("/number", text) for text in ("nan", "-nan", "inf", "-inf")]
+        answers += [http.post("/number", "nan", **LINES), http.post("/chunks", 1)]
+        assert http.post("/number", "1.0").status == http.post("/like_nan", 1).status == 200
+        for answer in answers:
+            assert (answer.status, answer.json["reason"]) == (500, "not_json")
+            assert "a private key" in answer.json["error"]
+            assert answer.headers["x-request-id"] == answer.json["request"]
+        words = "trace", answers[0].json["request"], "--json", "--name", http.cluster.name
+        trace = wait_until(lambda: command_here(*words).stdout)  # the balancer may answer late
+        assert [one["status"] for one in json.loads(trace)] == [500]
+        assert http.totals()["by_status"] == {"200": 2, "500": 6}
+        # The gateway reports its counts in order, so this one comes after any 500.
+        assert http.get("/nowhere").status == 404
+        wait_until(lambda: "404" in http.cluster.look()["http_errors"])
+        assert http.cluster.look()["http_errors"] == {"404": 1}
+        with Client(http.cluster.address, timeout=NEVER_S) as client:
+            assert client.send("inf", route="number").body == {"a private key": [1.5, math.inf]}
+    assert "private" not in http.cluster.log() + trace
 
 
 def test_trace_has_the_route_of_a_refused_an_open_and_a_cancelled_request():
