@@ -73,7 +73,8 @@ def footer(model: Model, width: int, now: float) -> list[Text]:
     """Return the screen's bottom lines: a question to confirm, a message, or the shortcuts."""
     if model.unconfirmed is not None:
         command = model.unconfirmed
-        asked = f"{command.op} {escaped(command.worker)}? y: yes, any other key: no"
+        process = f" (pid {command.pid})" if command.pid else ""
+        asked = f"{command.op} {escaped(command.worker)}{process}? y: yes, any other key: no"
         return wrapped(Text(asked, style="bold yellow"), width, NOTICE_LINES_MAX)
     if (notice := model.notice(now)) is not None:
         text = Text(escaped(notice.text), style=_NOTICES[notice.kind])

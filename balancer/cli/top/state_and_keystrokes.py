@@ -31,10 +31,13 @@ class Command:
 
     op: str
     worker: str
+    pid: int | None = None
+    """The process that a kill is meant for."""
 
     @property
     def message(self) -> Message:
-        return {"op": self.op, "worker": self.worker, "by": "top"}
+        process = {"pid": self.pid} if self.pid else {}
+        return {"op": self.op, "worker": self.worker, **process, "by": "top"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,7 +181,9 @@ class Model:
 
     def _command(self, now: float, op: str) -> Command | None:
         if self.workers:
-            return Command(op, self.selected)
+            worker = self.workers[self.selected_place]
+            pid = (*worker["old_pids"], worker["pid"])[0] if op == "kill" else None
+            return Command(op, self.selected, pid)
         self._show_notice(now, f"there is no worker to {op}")
         return None
 

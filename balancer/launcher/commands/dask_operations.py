@@ -65,7 +65,8 @@ class DaskOperations(Operations):
             raise CommandRefused(error)
         return error is not None
 
-    def kill(self, worker: str) -> CommandResult:
+    def kill(self, worker: str, pid: int | None = None) -> CommandResult:
+        # The status has no pids of workers on Dask, so no user can have chosen one.
         self._check_worker(worker)
         if self._dask.is_spare(worker) and not self._dask.has_stopping_worker(worker):
             return CommandResult(f"{worker} is down already", False)

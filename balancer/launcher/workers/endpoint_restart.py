@@ -85,9 +85,10 @@ class EndpointRestart:
     def on_result(self, result: EndpointsRestarted) -> None:
         if result["since"] != self.since:
             return
-        self.pending = []
+        pending, self.pending = self.pending, []
         self.left_out |= result["left_out"]
         if result["trouble"]:
             self.failure = f"{result['slot']} {describe_failed_restart(result['trouble'])}"
-        text = self.failure or "the restart of the endpoints is complete"
-        self._context.log(text + self.note, "error" if self.failure else "info")
+            self._context.log(self.failure + self.note, "error", cancelled=pending)
+        else:
+            self._context.log(f"the restart of the endpoints is complete{self.note}")

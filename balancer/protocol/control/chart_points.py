@@ -7,13 +7,16 @@ the rates of answers and the latencies leave such calls out.
 
 from collections import Counter, deque
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from balancer.protocol.control.histogram import Counts, difference, from_json, quantile_s, total
 
 POINTS_MAX = 300
 """The most points that a chart keeps: five minutes, at one per second."""
+MEAN_S = 15
+"""The time over which a rate that is shown as a number is averaged. In a single second, calls that
+take several seconds would count as either 0 or 1. The dashboard's page names this time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +39,10 @@ class ChartPoints:
 
     def __init__(self) -> None:
         self.points: deque[Point] = deque(maxlen=POINTS_MAX)
+        self.latest: Point | None = None
+        """The last point, with its rates averaged over the last ``MEAN_S``."""
+        self._recent: list[tuple[Point, float]] = []
+        """The points of the last ``MEAN_S``, each with the seconds that it covers."""
         self._at = 0.0
         self._totals: Mapping[str, Any] = {}
         self._latency: Counts = {}
@@ -54,7 +61,11 @@ class ChartPoints:
         if calls := totals.get("calls"):
             latency = difference(latency, from_json(calls["latency"]["counts"]))
         if self._totals and now > self._at:
-            self.points.append(self._point(now, totals, latency, status["queue"]["length"]))
+            point = self._point(now, totals, latency, status["queue"]["length"])
+            self.points.append(point)
+            self._recent = [one for one in self._recent if 0 <= round(now - one[0].at) < MEAN_S]
+            self._recent.append((point, now - self._at))
+            self.latest = _mean(self._recent)
         self._at, self._totals, self._latency = now, totals, latency
 
     def _point(self, now: float, totals: Mapping[str, Any], latency: Counts, queued: int) -> Point:
@@ -75,6 +86,21 @@ class ChartPoints:
             p99_ms=_ms(quantile_s(took, 0.99)),
             queued=queued,
         )
+
+
+def _mean(recent: list[tuple[Point, float]]) -> Point:
+    """Return the last of these points with the mean rates of all, weighted by their seconds."""
+    all_s = sum(span_s for _, span_s in recent)
+    by_status: dict[str, float] = {}
+    for point, span_s in recent:
+        for code, per_s in point.by_status_per_s.items():
+            by_status[code] = by_status.get(code, 0.0) + per_s * span_s / all_s
+    return replace(
+        recent[-1][0],
+        answers_per_s=sum(by_status.values()),
+        by_status_per_s=by_status,
+        failovers_per_s=sum(point.failovers_per_s * span_s for point, span_s in recent) / all_s,
+    )
 
 
 def service_statuses(totals: Mapping[str, Any]) -> Counter[str]:

@@ -139,5 +139,6 @@ class LiveState:
             "status": status,
             "not_ready": why_not_ready(status) if status else "",
             "point": point,
+            "latest": self.history.latest,
         }
         return encode("state", state)

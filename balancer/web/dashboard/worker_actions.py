@@ -55,8 +55,8 @@ async def _act(
 ) -> Response:
     try:
         _check_permission(request, token, proxy_hosts)
-        worker = _worker_in(await _body_of(request))
-        reply = await ask({"op": action, "worker": worker, "by": "dashboard"})
+        target = _target_in(await _body_of(request))
+        reply = await ask({"op": action, **target, "by": "dashboard"})
     except HTTPException as refused:
         return JSONResponse({"error": refused.detail}, refused.status_code, refused.headers)
     except NotRunning:
@@ -79,7 +79,9 @@ async def _body_of(request: Request) -> bytes:
     return body
 
 
-def _worker_in(body: bytes) -> str:
+def _target_in(body: bytes) -> Message:
+    """Return the worker that the body names, and the pid if it names one. The launcher checks the
+    pid."""
     try:
         asked = json.loads(body)
     except ValueError, RecursionError:
@@ -87,4 +89,4 @@ def _worker_in(body: bytes) -> str:
     worker = asked.get("worker") if isinstance(asked, dict) else None
     if not isinstance(worker, str) or not 0 < len(worker) <= NAME_CHARACTERS_MAX:
         raise HTTPException(400, 'the body must be {"worker": name}')
-    return worker
+    return {key: asked[key] for key in ("worker", "pid") if key in asked}

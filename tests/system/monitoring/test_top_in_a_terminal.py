@@ -60,11 +60,13 @@ def test_a_kill_is_confirmed_then_sent_and_its_answer_shown() -> None:
         terminal.press("x\x1b")
         terminal.wait_for("cancelled")
         terminal.press("x")
-        terminal.wait_for("kill slow-2?")
+        terminal.wait_for("kill slow-2 (pid")
         assert cluster.orders() == []
         terminal.press("y")
         terminal.wait_for("slow-2 is killed")
-        assert cluster.orders() == [{"op": "kill", "worker": "slow-2", "by": "top"}]
+        assert cluster.orders() == [
+            {"op": "kill", "worker": "slow-2", "pid": worker("slow-2")["pid"], "by": "top"}
+        ]
 
 
 @pytest.mark.parametrize(
@@ -76,7 +78,7 @@ def test_the_letter_in_an_unknown_escape_sequence_is_no_command(key: str) -> Non
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")
         terminal.press("x")
-        terminal.wait_for("kill slow-1?")
+        terminal.wait_for("kill slow-1 (pid")
         terminal.press(key)
         terminal.wait_for("cancelled")
         terminal.press("j")

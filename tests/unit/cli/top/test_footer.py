@@ -51,7 +51,8 @@ def test_a_long_answer_is_shown_in_full() -> None:
 def test_a_confirmation_names_the_worker_and_the_key_for_yes() -> None:
     model = model_of(*five_workers())
     model.on_key(NOW, "x")
-    assert shown(model).endswith("  kill slow-1? y: yes, any other key: no")
+    pid = model.workers[0]["pid"]
+    assert shown(model).endswith(f"  kill slow-1 (pid {pid})? y: yes, any other key: no")
 
 
 def test_help_is_complete_at_80_columns() -> None:

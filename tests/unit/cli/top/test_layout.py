@@ -122,13 +122,13 @@ def test_control_characters_from_peers_are_escaped() -> None:
 # --- the lower lines ------------------------------------------------------------------------------
 
 
-def test_the_latency_is_that_of_the_last_second() -> None:
+def test_the_rate_is_a_mean_and_the_latency_that_of_the_last_second() -> None:
     model = model_of(worker("slow-1"))
     assert model.status is not None
     later = deepcopy(model.status)
     answer(later, {0.25: 100})
     model.on_message(NOW, later)
-    assert "rate 100/s   p50 250ms   p99 250ms" in shown(model)
+    assert "rate 1,822/s   p50 250ms   p99 250ms" in shown(model)
 
 
 def test_a_long_name_is_shown_whole() -> None:

@@ -68,9 +68,7 @@ def test_the_selection_follows_its_worker_or_else_moves_to_the_nearest_row() -> 
 # --- orders ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    ("key", "op"), [("d", "drain"), ("r", "restart"), ("x", "kill"), ("K", "kill")]
-)
+@pytest.mark.parametrize(("key", "op"), [("d", "drain"), ("r", "restart")])
 def test_an_order_is_given_only_after_yes(key: str, op: str) -> None:
     model = model_of(*NAMES)
     assert press(model, "j", key) == []
@@ -79,6 +77,15 @@ def test_an_order_is_given_only_after_yes(key: str, op: str) -> None:
     assert Command(op, "a-2").message == {"op": op, "worker": "a-2", "by": "top"}
     assert model.unconfirmed is None
     assert said(model) == f"{op} a-2 …"
+
+
+@pytest.mark.parametrize(("key", "old_pids", "pid"), [("x", [], 7), ("K", [5, 6], 5)])
+def test_a_kill_is_for_the_oldest_busy_process(key: str, old_pids: list[int], pid: int) -> None:
+    model = model_of()
+    model.on_message(1_001.0, status("test", worker("a-1", pid=7, old_pids=old_pids)))
+    assert press(model, key) == []
+    (command,) = press(model, "y")
+    assert command.message == {"op": "kill", "worker": "a-1", "pid": pid, "by": "top"}
 
 
 @pytest.mark.parametrize("key", ["n", "x", "Y", "q", "escape", "down"])
@@ -99,7 +106,7 @@ def test_a_confirmation_keeps_its_worker_while_the_table_changes() -> None:
     model = model_of(*NAMES)
     press(model, "x")
     model.on_message(1_001.0, status("test", worker("b-1")))
-    assert press(model, "y") == [Command("kill", "a-1")]
+    assert press(model, "y") == [Command("kill", "a-1", worker("a-1")["pid"])]
 
 
 def test_without_a_worker_no_command_is_sent() -> None:

@@ -28,7 +28,7 @@ def test_80_columns_show_all_that_matters() -> None:
         "  shop   running   tcp://127.0.0.1:5555",
         "up 2h 14m",
         "workers 3 of 5 in rotation   launcher 4711   balancer 4712, 1 restart",
-        "queue 3 of 1,024   open 7   rate 2,010/s   p50 2.0ms   p99 2.0ms",
+        "queue 3 of 1,024   open 7   rate 1,940/s   p50 2.0ms   p99 2.0ms",
         "failovers 12   answers  200 152k  503 5",
         "WORKER  STATE       REQUEST   SERVED  FAILED     P99  WHY",
         "slow-1  busy           1.2s   12,345       ·       ·",

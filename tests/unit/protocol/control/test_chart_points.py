@@ -100,6 +100,27 @@ def test_a_balancer_that_does_not_answer_leaves_a_gap() -> None:
     assert [(point.at, point.answers_per_s) for point in history.points] == [(3.0, 10.0)]
 
 
+@pytest.mark.parametrize("poll_s", [0.99, 1.0, 1.01])
+def test_steady_calls_of_3_s_have_a_steady_rate(poll_s: float) -> None:
+    history, rates = ChartPoints(), []
+    for number in range(200):
+        now = number * poll_s
+        history.add_status(now, status_of({"500": int(now / 3.01)}, {}, int(now / 3.01)))
+        if now > 16 and (latest := history.latest):
+            rates += [latest.answers_per_s, latest.by_status_per_s["500"], latest.failovers_per_s]
+    # Now and then, the 15 s hold one answer more or less.
+    assert all(0.26 < rate < 0.4 for rate in rates)
+    assert [round(rate, 1) for rate in rates].count(0.3) > 0.9 * len(rates)
+
+
+def test_the_mean_rate_weighs_points_by_their_time_and_forgets_old_ones() -> None:
+    history = ChartPoints()
+    for at, answers in ((0.0, 0), (1.0, 1000), (11.0, 1000), (20.0, 1010), (21.0, 1020)):
+        history.add_status(at, status_of({"200": answers}, {}))
+    assert history.latest is not None
+    assert history.latest.answers_per_s == pytest.approx(1.0)
+
+
 def test_only_the_last_minutes_are_kept() -> None:
     history = ChartPoints()
     for second in range(POINTS_MAX + 10):
