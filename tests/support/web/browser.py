@@ -81,6 +81,21 @@ class Browser:
             return true;"""
         wait_until(lambda: self.run(script, selector), what=f"a click on {selector}")
 
+    def drag(self, start: tuple[float, float], end: tuple[float, float], clicks: int = 1) -> None:
+        """Press the mouse button at one place and release it at another, or at the same."""
+        for number in range(1, clicks + 1):
+            for kind, (x, y) in (("Pressed", start), ("Moved", end), ("Released", end)):
+                mouse = {"type": f"mouse{kind}", "x": x, "y": y, "button": "left"}
+                self.driver.execute_cdp_cmd(
+                    "Input.dispatchMouseEvent", mouse | {"clickCount": number}
+                )
+
+    def corner(self, selector: str) -> tuple[float, float]:
+        """Return a place just inside the element's upper left corner."""
+        script = "return document.querySelector(arguments[0]).getBoundingClientRect().toJSON()"
+        box = self.run(script, selector)
+        return box["x"] + 8, box["y"] + 8
+
     def press(self, *keys: str) -> None:
         """Type into whatever has the focus."""
         from selenium.webdriver import ActionChains

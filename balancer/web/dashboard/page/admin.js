@@ -13,7 +13,7 @@ export function keep(text) {
 
 // Send the action and return a description of what was done. The message of an error that it throws
 // can be shown to the user.
-export async function act(action, worker) {
+export async function act(action, worker, pid) {
   // The browser refuses to send most other characters in a header.
   const sendable = /^[ -~]*$/.test(token()) ? token() : "";
   let response, answer;
@@ -21,7 +21,7 @@ export async function act(action, worker) {
     response = await fetch(`admin/${action}`, {
       method: "POST",
       headers: { "X-Admin-Token": sendable, "Content-Type": "application/json" },
-      body: JSON.stringify({ worker }),
+      body: JSON.stringify({ worker, pid }),
     });
     answer = await response.json();
   } catch {

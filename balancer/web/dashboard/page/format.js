@@ -54,6 +54,9 @@ export function timeOfDay(iso) {
   return Number.isNaN(date.getTime()) ? "" : date.toLocaleTimeString("en-GB");
 }
 
+export const dateAndTime = (iso) =>
+  new Date(iso).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+
 // Return how many requests a worker with --concurrency is running, such as "12 of 64". Return ""
 // for other workers.
 export const running = ({ running, concurrency }) =>

@@ -24,6 +24,7 @@ function onMessage(kind, message) {
   if (kind === "past") {
     charts.begin(message.points, message.events);
     feed.begin(message.events);
+    dialog.clearError(); // The dashboard is back.
   } else if (kind === "state") {
     heardAt = performance.now();
     drawState(message);
@@ -40,14 +41,13 @@ function drawState(state) {
   showTrouble(trouble);
   if (trouble?.kind === "balancer") state.status.workers.forEach(forgetCounters);
   if (state.status) {
-    const rate = state.point ?? charts.last();
-    drawCluster(state, rate);
+    drawCluster(state, state.latest);
     drawWorkers(state.status, heardAt, (name) => dialog.open(name));
     dialog.draw(state, heardAt);
   } else {
     setText(byId("cluster-name"), state.name);
   }
-  charts.add(state.point, state.now);
+  charts.add(state.point, state.now, state.latest);
 }
 
 // An open dialog covers the page, so it shows the trouble too.

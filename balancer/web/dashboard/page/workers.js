@@ -3,7 +3,7 @@
 
 import { byId, make, setData, setText } from "./dom.js";
 import { count, counted, duration, running, size, whyText } from "./format.js";
-import { isInRotation, lookOf } from "./states.js";
+import { STATES, isInRotation, lookOf } from "./states.js";
 
 const CROWD = 48; // with more workers than this, tiles are small
 const ANNOUNCE_EVERY_MS = 3000;
@@ -37,8 +37,23 @@ export function drawWorkers(status, heardAt, onOpen) {
     const facts = status.pools.find((pool) => pool.name === name);
     drawPool(poolNamed(name), workers, facts, onOpen);
   }
+  drawSummary(status.workers);
   setData(document.body, "crowd", status.workers.length > CROWD ? "yes" : "");
   announceChanges();
+}
+
+// Show how many workers of all pools are in each state, such as "30 workers · 29 idle · 1 down".
+function drawSummary(workers) {
+  const byState = Map.groupBy(workers, (worker) => worker.state);
+  const parts = Object.entries(STATES)
+    .filter(([state]) => byState.has(state))
+    .map(([state, { tone }]) => {
+      const text = `${count(byState.get(state).length)}\u00a0${state}`;
+      return [" · ", make("span", { "data-tone": tone, text })];
+    });
+  const line = make("p", {}, counted(workers.length, "worker"), ...parts.flat());
+  const shown = byId("workers-summary");
+  if (shown.textContent !== line.textContent) shown.replaceChildren(...line.childNodes);
 }
 
 // Update the displayed ages of running requests between two status messages.

@@ -14,7 +14,7 @@ from tests.support.fakes.fake_cluster import FakeCluster, event
 from tests.support.fixtures.dashboard import TOKEN
 from tests.support.waiting import wait_until
 from tests.support.web.browser import ENTER, ESCAPE, Browser, chromium
-from tests.support.web.dashboard import POLL_INTERVAL, Dashboard
+from tests.support.web.dashboard import POLL_INTERVAL, Dashboard, Reader
 
 FOREIGN = """
 const [url, token, done] = arguments;
@@ -142,7 +142,7 @@ Promise.all([import("./page/cluster.js"), fetch("status.json").then((one) => one
 
 
 def test_an_application_is_drawn_with_its_url_and_without_its_calls(page: Browser) -> None:
-    assert " ".join(page.run_and_wait(DRAW_SERVICE).split()).split("answers/s ") == [
+    assert " ".join(page.run_and_wait(DRAW_SERVICE).split()).split("answers/s, last 15 s ") == [
         "Frontend http://127.0.0.1:8000 \N{EN DASH}",
         "200 10 413 from the gateway 2 calls to functions 24 calls that failed 4",
     ]
@@ -243,6 +243,62 @@ def test_a_worker_by_keyboard_alone(page: Browser, cluster: FakeCluster) -> None
     assert focused == "slow-1"
 
 
+def test_only_a_click_outside_closes_the_dialog_and_an_open_stack_stays(
+    page: Browser, cluster: FakeCluster
+) -> None:
+    cluster.emit(event("hangs:\n  File model.py, line 4", worker="quick-1"))
+    page.click(tile("quick-1"))
+    page.click("#worker-events summary")
+    cluster.emit(event("a later line", worker="quick-1"))
+    page.wait_for_text("#worker-events li:first-child", "a later line")
+    assert "model.py, line 4" in page.text("#worker-events")
+    margin, outside = page.corner("dialog"), (5, 5)
+    for start, end in ((margin, margin), (page.corner("#worker-name"), margin), (margin, outside)):
+        page.drag(start, end)
+        assert page.count("dialog[open]") == 1
+    page.drag(outside, outside)
+    assert page.count("dialog[open]") == 0
+
+
+def test_a_double_click_makes_one_restart(page: Browser, cluster: FakeCluster) -> None:
+    page.click(tile("slow-1"))
+    page.find("#token").send_keys(TOKEN, ENTER)
+    # With a result shown already, the next one does not move the button.
+    page.click('[data-action="ready"]')
+    page.wait_for_text("#worker-result", "in rotation")
+    # Count in the page, where no request can still be on its way.
+    page.run("""const send = fetch;
+        window.sent = [];
+        window.fetch = (url, how) => (sent.push(url), send(url, how));""")
+    button = page.corner('[data-action="restart"]')
+    page.drag(button, button, clicks=2)
+    page.wait_for_text("#worker-result", "slow-1 is replaced")
+    assert page.run("return sent").count("admin/restart") == 1
+
+
+DRAW_RATE = """
+const [state, done] = arguments;
+const tabs = new BroadcastChannel("/stream");
+const rates = () => [...document.querySelectorAll("#frontend-rate, #throughput [data-line=main] b")]
+  .map((one) => one.textContent);
+new MutationObserver(() => done(rates()))
+  .observe(document.getElementById("frontend-rate"), { childList: true });
+tabs.postMessage({ rank: 2 * Date.now(), kind: "state", data: JSON.stringify(state) });
+"""
+
+
+def test_the_rate_is_the_mean_and_not_that_of_the_last_second(
+    page: Browser, dashboard: Dashboard
+) -> None:
+    """The page gets the state as if from another tab."""
+    page.wait_for_text("#frontend-rate", "0")
+    with Reader(dashboard) as reader:
+        state = reader.wait_for("state")
+    state["point"] = state["latest"] | {"answers_per_s": 1.0}
+    state["latest"]["answers_per_s"] = 1 / 3
+    assert page.run_and_wait(DRAW_RATE, state) == ["0.3", "0.3"]
+
+
 def test_an_operator_with_a_token_drains_and_kills(
     page: Browser, dashboard: Dashboard, cluster: FakeCluster
 ) -> None:
@@ -272,7 +328,8 @@ def test_a_wrong_token_is_reported_and_asked_for_again(page: Browser) -> None:
     page.find("#token").send_keys("wrong", ENTER)
     page.click('[data-action="restart"]')
     page.wait_for_text("#worker-result", "wrong token")
-    assert page.find("#token").is_displayed()
+    page.find("#token").send_keys(TOKEN, ENTER)
+    assert page.text("#worker-result") == ""
     assert [one for one in page.complaints() if "401" not in one] == []
 
 
@@ -290,11 +347,17 @@ def test_without_a_token_there_are_no_buttons(browser: Browser, cluster: FakeClu
 def test_the_page_reports_a_cluster_that_does_not_answer_and_recovers_with_it(
     page: Browser, cluster: FakeCluster
 ) -> None:
+    page.click(tile("slow-1"))
+    page.find("#token").send_keys(TOKEN, ENTER)
     cluster.stop()
     page.wait_for_text("#trouble", "The cluster does not answer.")
     assert page.count(".tile") == 4
+    page.click('[data-action="drain"]')
+    page.wait_for_text("#worker-result", "the cluster does not answer")
     cluster.start()
     wait_until(lambda: page.text("#trouble") == "", what="the end of the trouble")
+    assert page.text("#worker-result") == ""
+    assert [one for one in page.complaints() if "503" not in one] == []
     page.wait_for_text("#cluster-state", "running")
 
 

@@ -3,11 +3,13 @@
 import os
 import signal
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
+from balancer import Client
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.fakes.fake_cluster import FakeCluster, event, worker
 from tests.support.fixtures.dashboard import TOKEN
 from tests.support.ports import free_port
@@ -21,6 +23,28 @@ DRAIN = '[data-action="drain"]'
 IS_IN_VIEW = """const box = document.querySelector(arguments[0]).getBoundingClientRect();
     const found = document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2);
     return found?.matches(arguments[0]) ?? false"""
+RESTART = '[data-action="restart"]'
+TWO_POOLS = """
+[[pool]]
+name = "slow"
+handler = "stuck:slow"
+workers = 2
+[[pool]]
+name = "other"
+handler = "other:handle"
+workers = 1
+routes = ["other"]
+"""
+STUCK = """
+import os, time
+while os.path.exists("gate"):
+    time.sleep(0.01)
+
+def slow(request):
+    while os.path.exists(f"stuck-{os.getpid()}"):
+        time.sleep(0.01)
+    return os.getpid()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -97,11 +121,83 @@ def test_a_real_cluster_shows_how_a_restart_ends_and_that_no_worker_is_left(
         browser.open("about:blank")
 
 
+def test_a_real_cluster_shows_the_result_for_the_worker_that_is_meant(
+    browser: Browser, tmp_path: Path
+) -> None:
+    def restart(name: str) -> None:
+        assert command_here("restart", name, "--name", cluster.name).returncode == 0
+
+    def restart_by_button() -> None:
+        browser.click(RESTART)
+        browser.wait_for_text("#worker-result", "will be replaced")
+
+    (tmp_path / "stuck.py").write_text(STUCK)
+    (tmp_path / "other.py").write_text("def handle(request):\n    return 1\n")
+    (tmp_path / "cluster.toml").write_text(TWO_POOLS)
+    gate, host = tmp_path / "gate", f"127.0.0.1:{free_port()}"
+    options = ("--config", "cluster.toml", "--dashboard", host, "--dashboard-admin", *LONG_TIMEOUTS)
+    with LaunchedCluster(*options, cwd=tmp_path) as cluster, Client(cluster.address) as client:
+        token = Path(cluster.wait_for_log("its buttons").split()[-1]).read_text().strip()
+        cluster.wait_for_workers(3)
+        browser.open(f"http://{host}/#token={token}")
+        browser.click(FIRST)
+        stuck = cluster.worker("slow-1")["pid"]
+        for name in ("slow-1", "slow-2"):
+            (tmp_path / f"stuck-{cluster.worker(name)['pid']}").touch()
+        for _ in range(2):
+            client.submit(1)
+        wait_until(lambda: cluster.worker("slow-1")["request"])
+
+        # Another pool cannot start, while the stuck worker's new process waits at the gate.
+        (tmp_path / "other.py").write_text("raise ValueError('the model is missing')\n")
+        gate.touch()
+        restart_by_button()
+        restart("other-1")
+        browser.wait_for_text("#feed", "cannot be restarted")
+        assert "will be replaced" in browser.text("#worker-result")
+        gate.unlink()
+        browser.wait_for_text("#worker-result", "slow-1: replaced")
+
+        browser.wait_for_text("#worker-why", f"old process {stuck}")
+        healthy = cluster.worker("slow-1")["pid"]
+        browser.click("#worker-kill")
+        question = f"Kill the old process of slow-1 (pid {stuck})?"
+        assert browser.text("#worker-confirm-text") == question
+        # The command means the same process, so the button finds it gone and must kill no other.
+        killed = command_here("kill", "slow-1", "--name", cluster.name)
+        assert f"(pid {stuck}) is killed" in killed.stdout
+        wait_until(lambda: not cluster.worker("slow-1")["old_pids"])
+        browser.click("#worker-confirm-yes")
+        browser.wait_for_text("#worker-result", f"(pid {stuck}) has ended already")
+        assert cluster.worker("slow-1")["pid"] == healthy
+
+        # A restart that still waits for its turn is cancelled by the other pool's failure.
+        gate.touch()
+        restart("slow-2")
+        restart_by_button()
+        restart("other-1")
+        browser.wait_for_text("#worker-result", "The restart of slow-1 is cancelled. other-1: ")
+        gate.unlink()
+
+        for mark in tmp_path.glob("stuck-*"):
+            mark.unlink()
+        assert browser.count("#counts-since[hidden]") == 1
+        killed_at = datetime.now().replace(microsecond=0)
+        os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
+        wait_until(lambda: browser.count("#counts-since[hidden]") == 0, what="the note")
+        started_at = datetime.fromisoformat(cluster.look()["cluster"]["balancer_started_at"])
+        assert started_at >= killed_at.astimezone()
+        browser.wait_for_text("#counts-since", f"{started_at.astimezone():%H:%M:%S}")
+        browser.open("about:blank")
+
+
 def test_the_header_names_a_pool_without_workers(page: Browser, cluster: FakeCluster) -> None:
     for number in range(1, 21):
         cluster.set_worker(f"lanes-{number}", state="failed")
     page.wait_for_text("#cluster-state", "no worker is left in lanes")
     assert tone(page, "#cluster-state") == "amber"
+    summary = " ".join(page.text("#workers-summary").split())
+    assert summary == "60 workers · 40 idle · 20 failed"
 
 
 def test_the_load_and_the_errors_of_many_workers_show(page: Browser) -> None:
