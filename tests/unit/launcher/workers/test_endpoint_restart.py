@@ -22,7 +22,7 @@ def test_the_command_waits_for_the_local_workers_and_is_repeated_until_its_resul
     run_timer(context)
     command = {"op": "restart", "since": restart.since, "slots": ["a-1"]}
     assert [call.args[0] for call in context.send_to_balancer.call_args_list] == [command] * 2
-    context.log.assert_called_once_with("the restart of the endpoints is complete", "info")
+    context.log.assert_called_once_with("the restart of the endpoints is complete")
 
 
 def test_a_worker_that_takes_no_orders_is_left_out_and_a_failure_is_kept():
