@@ -30,7 +30,7 @@ def divide(number: int, gate: str = "/"):
 
 
 @task
-def count(number, gate="/"):
+def count(number: int, gate: str = "/"):
     yield 1
     yield divide(number, gate)
 
