@@ -79,6 +79,8 @@ class Monitoring:
         """
         self._request_name = request_name
         self._failed = failed
+        self._left_in: dict[tuple[str, int], RequestId] = {}
+        """The latest request whose caller has left during its run, for each slot and lane."""
         self._method_and_path = method_and_path
         self._has_lanes = False
         """True once a worker with lanes has been ready. Until then, ``record`` skips the reports on
@@ -164,6 +166,8 @@ class Monitoring:
             actions = self._streams.join(now, event, actions)
             if self._streams.ended:
                 self._settle_ended_streams(actions)
+            if self._left_in and type(event) is ev.ChunkArrived:
+                self._release_left(event.worker)  # The core drops such a chunk without an action.
         uncounted = self._uncounted
         for number, action in enumerate(actions):
             # Almost every action is a plain successful answer, a first attempt or a batch. These
@@ -253,6 +257,10 @@ class Monitoring:
         for request in self._streams.ended:
             self._failed.release(request)
 
+    def _release_left(self, worker: WorkerId) -> None:
+        if (request := self._left_in.pop((worker.slot, worker.lane), None)) is not None:
+            self._failed.release(request)
+
     def _keep_if_failed(self, action: act.Action) -> None:
         match action:
             case act.AttemptFailed(worker, request, why=AttemptFailure.DIED):
@@ -267,6 +275,10 @@ class Monitoring:
                 worker, request, status=500
             ):
                 self.keep_failed([request], EXCEPTION, worker.slot)
+            case act.Kill(worker) | act.Cancel(worker):
+                self._release_left(worker)
+            case act.Forget(request, unfinished=attempts):
+                self._left_in |= {(one.worker.slot, one.worker.lane): request for one in attempts}
             case act.Answer(request) | act.Refuse(request) | act.ReplyDropped(_, request):
                 self._failed.release(self._streams.id_of(request))
 
