@@ -107,7 +107,11 @@ def parts_in(values: Iterable[Any]) -> Iterator[Any]:
 
 
 def variables_of_owner(owner: Owner) -> Mapping[str, Any]:
-    return vars(sys.modules[owner] if isinstance(owner, str) else owner)
+    """Return the globals of a module, or the data and the plain methods of a class."""
+    if isinstance(owner, str):
+        return vars(sys.modules[owner])
+    methods = {name: one for name, one in vars(owner).items() if type(one) is FunctionType}
+    return data_of(owner) | methods
 
 
 def module_of(function: FunctionType) -> str:

@@ -524,3 +524,25 @@ def test_two_names_of_an_object_to_which_the_initializer_refers_give_no_two_obje
     body = "run(lambda: alias is table)\nrun(lambda: holder[0] is table is alias)"
     lines = ["True", HELD.format("table")]
     assert results_and_warnings(tmp_path, top, body, has_guard=False) == (lines, [])
+
+
+def test_the_scripts_properties_large_numbers_proxies_and_caches_stay_as_they_are(tmp_path):
+    top = """
+        import numpy
+        class Proxy:
+            __slots__ = ()
+            def __getattr__(self, name):
+                raise SystemExit(name)
+        class Tank:
+            level = property(lambda self: self._level, lambda self, n: vars(self).update(_level=-n))
+        PRIME, proxy, memo, weights = 2**19937 - 1, Proxy(), {}, numpy.zeros(2)
+        def fill(tank, n):
+            tank.level = memo[n] = n
+            return tank.level, float(weights.sum())
+    """
+    body = """
+        memo.update(dict.fromkeys(range(2000)))
+        weights = numpy.ones(2)
+        run(lambda: fill(Tank(), 2))
+    """
+    assert results_and_warnings(tmp_path, top, body) == (["(-2, 2.0)"], [])
