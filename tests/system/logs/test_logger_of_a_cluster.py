@@ -10,7 +10,7 @@ import pytest
 from tests.support.waiting import PATIENCE_S
 
 SCRIPT = Path(__file__).with_name("noisy_batch.py")
-FRAMES = ["in raise_in_handler", "in raise_in_thread", "in crash_here", "in hang_here"]
+FRAMES = ["in raise_in_handler", "in raise_in_thread", "in crash_here\n", "in hang_here"]
 TO_FILE = "logging.basicConfig(filename='log')"
 ALL, NONE = [1, 1, 1, 1], [0, 0, 0, 0]
 SETUPS = {
