@@ -9,7 +9,7 @@ import re
 from collections.abc import ValuesView
 from contextlib import suppress
 from hashlib import sha256
-from typing import NamedTuple, get_type_hints
+from typing import NamedTuple
 
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.protocol.bodies.http_call import FORM, read_http_call
@@ -19,6 +19,8 @@ from balancer.protocol.wire.payloads import HTTP, flags_of
 
 FORMAT = 1
 _FIRST_LINE = re.compile(rb"failover-cluster request (\d{1,9})\n")
+_TYPES = str, str | None, str | None, bool, bool, str, bytes
+"""The type of each field."""
 
 
 class SavedRequest(NamedTuple):
@@ -75,8 +77,7 @@ def read_file(path: str | int) -> SavedRequest:
     with suppress(WireError, TypeError):
         if sha256(packed).digest() == checksum:
             saved = SavedRequest(**decode_payload(packed))
-            kinds = get_type_hints(SavedRequest).values()
-            if all(map(isinstance, saved, kinds, strict=True)):
+            if all(map(isinstance, saved, _TYPES, strict=True)):
                 return saved
     raise ConfigError(f"{path} is damaged: copy it again as a binary file, or save it again")
 
